@@ -16,11 +16,19 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// Audit is the audit log. It must respond without a quorum, and Record must not block.
+// Audit is the audit log. It must respond without a quorum, and Record must not block. It should also implement
+// ProjectHistory.
 type Audit interface {
 	Record(*auditv1.Record)
 	Search(ctx context.Context, q *adminv1.SearchAuditRequest, send func(*adminv1.SearchAuditResponse) error) error
 	Verify(ctx context.Context, send func(*adminv1.VerifyAuditResponse) error) error
+}
+
+// ProjectHistory is the optional part of Audit that keeps users from claiming the names of deleted repositories.
+type ProjectHistory interface {
+	// HadRepositories reports whether a repository of the project was created, changed or deleted since a time. Logins call it, so
+	// its cost must not grow with the log.
+	HadRepositories(ctx context.Context, project string, since time.Time) (bool, error)
 }
 
 // auditService implements AuditService.
@@ -40,8 +48,14 @@ func newAuditService(c Config) adminv1connect.AuditServiceHandler {
 func (a auditService) SearchAudit(
 	ctx context.Context, q *adminv1.SearchAuditRequest, to *connect.ServerStream[adminv1.SearchAuditResponse],
 ) error {
+	return AuditPager{Search: a.searchAsCaller, Timeout: auditPageTimeout}.Page(ctx, q, to.Send)
+}
+
+func (a auditService) searchAsCaller(
+	ctx context.Context, q *adminv1.SearchAuditRequest, send func(*adminv1.SearchAuditResponse) error,
+) error {
 	if id, _ := identityOf(ctx); id.Subject == "" {
-		return a.log.Search(ctx, q, to.Send)
+		return a.log.Search(ctx, q, send)
 	}
 	restrict := func(out *adminv1.SearchAuditResponse) error {
 		return viewAsCaller(ctx, a.ledger, q.GetRepository(), func(v callerView) (err error) {
@@ -68,7 +82,7 @@ func (a auditService) SearchAudit(
 		if err := restrict(out); err != nil {
 			return err
 		}
-		return to.Send(out)
+		return send(out)
 	})
 }
 

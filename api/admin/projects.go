@@ -3,11 +3,8 @@ package admin
 import (
 	"cmp"
 	"context"
-	"errors"
-	"fmt"
 	"slices"
-
-	"golang.org/x/sync/semaphore"
+	"time"
 
 	"github.com/pontoon-registry/pontoon/meta"
 	"github.com/pontoon-registry/pontoon/meta/policy"
@@ -132,51 +129,36 @@ func (s projectService) CreateProject(ctx context.Context, req *adminv1.CreatePr
 	return out, err
 }
 
-// nameHistory looks up names in the audit log, which may be nil. It runs one search at a time, because a node rejects searches
-// above a small limit.
+// nameHistory looks up earlier uses of project names. log may be nil.
 type nameHistory struct {
 	ledger meta.Ledger
-	log    Audit
-	turn   *semaphore.Weighted
+	log    ProjectHistory
 }
 
 func newNameHistory(c Config) *nameHistory {
-	return &nameHistory{c.Ledger, c.Audit, semaphore.NewWeighted(1)}
+	log, _ := c.Audit.(ProjectHistory)
+	return &nameHistory{c.Ledger, log}
 }
 
-// hadRepositories reports whether the audit log records a repository of the project. Every node records
-// such changes, so nodes that do not respond are ignored. Denied requests do not count, because anybody could reserve a name
-// with one; a new project's admins do not see them. Nor do the repositories of a project that the caller may create again.
+// hadRepositories reports whether the audit log records a repository of the project. Denied requests do not count, because anybody
+// could reserve a name with one; a new project's admins do not see them. Nor do the repositories of a project that the caller may
+// create again.
 func (h *nameHistory) hadRepositories(ctx context.Context, project string) (bool, error) {
 	if h.log == nil {
 		return false, nil
 	}
-	if err := h.turn.Acquire(ctx, 1); err != nil {
-		return false, err
-	}
-	defer h.turn.Release(1)
-	found := errors.New("found")
-	q := &adminv1.SearchAuditRequest{Repository: policy.ProjectPattern(project), Action: "repository", Outcome: "accepted"}
+	var since time.Time
 	id, _ := identityOf(ctx)
 	err := h.ledger.View(ctx, meta.Read{}, func(v *meta.View) error {
 		if v.Access().MayRecreateProject(project, id.Subject) {
-			q.Since = timestampOf(v.Access().ProjectStart(project))
+			since = time.Unix(0, v.Access().ProjectStart(project))
 		}
 		return nil
 	})
 	if err != nil {
 		return false, err
 	}
-	err = h.log.Search(ctx, q, func(res *adminv1.SearchAuditResponse) error {
-		if len(res.GetRecords()) > 0 {
-			return found
-		}
-		return nil
-	})
-	if err == nil || errors.Is(err, found) {
-		return err != nil, nil
-	}
-	return false, fmt.Errorf("search the audit log for the name %s: %w", project, err)
+	return h.log.HadRepositories(ctx, project, since)
 }
 
 func (s projectService) GetProject(ctx context.Context, req *adminv1.GetProjectRequest) (*adminv1.GetProjectResponse, error) {

@@ -33,6 +33,12 @@ func (l *listedAuditLog) Search(_ context.Context, q *adminv1.SearchAuditRequest
 	})})
 }
 
+func (l *listedAuditLog) HadRepositories(_ context.Context, project string, since time.Time) (bool, error) {
+	return slices.ContainsFunc(l.records, func(r *auditv1.Record) bool {
+		return meta.ProjectOf(r.GetRepository()) == project && r.GetOutcome() == "accepted" && !r.GetTimestamp().AsTime().Before(since)
+	}), nil
+}
+
 // newProjectFixture lets everybody create projects. dev has created the project web.
 func newProjectFixture(t *testing.T) (*accessFixture, *listedAuditLog) {
 	t.Helper()

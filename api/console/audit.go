@@ -2,7 +2,6 @@ package console
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -27,27 +26,14 @@ func (c *Console) routeAudit() {
 	c.projectTab("audit", c.auditLog)
 }
 
-// auditPosition identifies a record in the result of a search: the nth of the records with its timestamp.
-type auditPosition struct {
-	unixNano int64
-	nth      int
-}
-
-func (p auditPosition) before(other auditPosition) bool {
-	return cmp.Or(cmp.Compare(p.unixNano, other.unixNano), cmp.Compare(p.nth, other.nth)) < 0
-}
-
-type auditRow struct {
-	*auditv1.Record
-	position auditPosition
-}
-
 // auditResult is one page of a search, newest first.
 type auditResult struct {
-	rows []auditRow
-	// older is the position at which the next page ends, or "" if there is no such page.
+	rows []*auditv1.Record
+	// older is the token of the next page, or "" if the search is complete.
 	older string
-	gaps  []string
+	// searchedSince is set if the page ended before the search had found the next record.
+	searchedSince *timestamppb.Timestamp
+	gaps          []string
 }
 
 func (c *Console) auditLog(v *visit, at place) (*page, error) {
@@ -66,7 +52,7 @@ func (c *Console) auditLog(v *visit, at place) (*page, error) {
 		formField{Name: "period", Key: "audit.period", Kind: selectField, Choices: auditPeriods, ChoiceKey: "act.span."},
 		formField{Name: "until", Key: "audit.until", Kind: dateField},
 	)}}
-	query, end, err := auditQuery(v, at)
+	query, err := auditQuery(v, at)
 	if err != nil {
 		p.Body = append(p.Body, v.problem(err))
 		return p, nil
@@ -74,13 +60,13 @@ func (c *Console) auditLog(v *visit, at place) (*page, error) {
 	if v.query("export") != "" {
 		return nil, c.exportAudit(v, at, query)
 	}
-	found, err := c.searchAudit(v, query, end)
+	found, err := c.searchAudit(v, query)
 	if hasCode(err, connect.CodeInvalidArgument, connect.CodeDeadlineExceeded, connect.CodeUnimplemented) {
 		// Keep the filters, so that the visitor can change them.
 		p.Body = append(p.Body, v.problem(err), when(hasCode(err, connect.CodeDeadlineExceeded), note(info, tr("audit.slow"))))
 		return p, nil
 	}
-	p.Actions = []action{v.auditExportButton(len(found.gaps) > 0)}
+	p.Actions = v.auditExportButtons(found)
 	list := &table{Key: "tab.audit", Empty: "audit.none", Pager: pagerOf(v, "", found.older), Columns: []column{
 		{Key: "admin.time"},
 		{Key: "audit.user", Text: true},
@@ -89,9 +75,15 @@ func (c *Console) auditLog(v *visit, at place) (*page, error) {
 		{Key: "audit.outcome", Text: true},
 	}}
 	for _, r := range found.rows {
-		list.add("", v.auditCells(r.Record))
+		list.add("", v.auditCells(r))
 	}
-	p.Body = append(p.Body, group(each(found.gaps, func(gap string) element { return note(warn, tr("audit.gap", english(gap))) })), list)
+	p.Body = append(p.Body, group(each(found.gaps, func(gap string) element { return note(warn, tr("audit.gap", english(gap))) })))
+	unfinished := found.older != "" && len(found.rows) < listRows
+	if unfinished {
+		p.Body = append(p.Body, note(info, tr("audit.unfinished", dated(found.searchedSince))))
+		p.Actions = append(p.Actions, action{Key: "audit.continue", ID: "continue", Href: list.Pager.Next})
+	}
+	p.Body = append(p.Body, when(!unfinished || len(found.rows) > 0, list))
 	return p, err
 }
 
@@ -113,8 +105,8 @@ func (v *visit) auditCells(r *auditv1.Record) []element {
 	}
 }
 
-// auditQuery converts the filters to a request. The page ends before the returned position.
-func auditQuery(v *visit, at place) (_ *adminv1.SearchAuditRequest, end auditPosition, _ error) {
+// auditQuery converts the filters to a request.
+func auditQuery(v *visit, at place) (*adminv1.SearchAuditRequest, error) {
 	q := &adminv1.SearchAuditRequest{
 		User:       v.query("user"),
 		Repository: v.query("repository"),
@@ -128,13 +120,13 @@ func auditQuery(v *visit, at place) (_ *adminv1.SearchAuditRequest, end auditPos
 	period := cmp.Or(v.query("period"), auditPeriods[0])
 	length, _ := units.ParseDuration(period)
 	if !slices.Contains(auditPeriods, period) {
-		return nil, end, badRequest("act.bad.span")
+		return nil, badRequest("act.bad.span")
 	}
 	until := time.Now()
 	if text := v.query("until"); text != "" {
 		day, err := time.Parse(time.DateOnly, text)
 		if err != nil {
-			return nil, end, badRequest("audit.bad.date")
+			return nil, badRequest("audit.bad.date")
 		}
 		day = day.AddDate(0, 0, 1)
 		if day.Before(until) {
@@ -142,34 +134,15 @@ func auditQuery(v *visit, at place) (_ *adminv1.SearchAuditRequest, end auditPos
 		}
 	}
 	q.Since = timestamppb.New(until.Add(-time.Duration(length)))
-	if v.query("page") != "" && v.query("export") == "" {
-		if _, err := fmt.Sscanf(v.query("page"), "%d-%d", &end.unixNano, &end.nth); err != nil {
-			return nil, end, badRequest("act.bad.index")
-		}
-		q.Until = timestamppb.New(time.Unix(0, end.unixNano+1))
-	}
-	return q, end, nil
+	return q, nil
 }
 
-// searchAudit returns the newest records before end, or the newest of all if end is zero. The API sends the oldest record
-// first, so the function reads all matches and keeps the last ones.
-func (c *Console) searchAudit(v *visit, q *adminv1.SearchAuditRequest, end auditPosition) (found auditResult, err error) {
-	var position auditPosition
-	var more bool
+// searchAudit returns the page that the visitor has requested.
+func (c *Console) searchAudit(v *visit, q *adminv1.SearchAuditRequest) (found auditResult, err error) {
+	q.PageSize, q.PageToken = listRows, v.query("page")
 	err = invokeStream(v, c.api.Audit.SearchAudit, q, func(res *adminv1.SearchAuditResponse) bool {
-		for _, r := range res.GetRecords() {
-			if at := r.GetTimestamp().AsTime().UnixNano(); at == position.unixNano {
-				position.nth++
-			} else {
-				position = auditPosition{unixNano: at}
-			}
-			if end == (auditPosition{}) || position.before(end) {
-				found.rows = append(found.rows, auditRow{r, position})
-			}
-		}
-		if extra := len(found.rows) - listRows; extra > 0 {
-			found.rows, more = slices.Delete(found.rows, 0, extra), true
-		}
+		found.rows = append(found.rows, res.GetRecords()...)
+		found.older, found.searchedSince = res.GetNextPageToken(), res.GetSearchedSince()
 		for _, gap := range slices.Concat(res.GetMissing(), res.GetLosses()) {
 			if len(found.gaps) < maxAuditGaps && !slices.Contains(found.gaps, gap) {
 				found.gaps = append(found.gaps, gap)
@@ -177,9 +150,5 @@ func (c *Console) searchAudit(v *visit, q *adminv1.SearchAuditRequest, end audit
 		}
 		return true
 	})
-	if more {
-		found.older = fmt.Sprintf("%d-%d", found.rows[0].position.unixNano, found.rows[0].position.nth)
-	}
-	slices.Reverse(found.rows)
 	return found, err
 }

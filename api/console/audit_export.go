@@ -34,13 +34,19 @@ func (v *visit) auditCSVRow(r *auditv1.Record) []string {
 	}
 }
 
-// auditExportButton returns the button that downloads all pages of the current search.
-func (v *visit) auditExportButton(hasGaps bool) action {
-	key, kind := "audit.export", exportComplete
-	if hasGaps {
-		key, kind = "audit.export.incomplete", exportIncomplete
+// auditExportButtons returns the buttons that download all pages of the current search. A page knows only its own gaps.
+func (v *visit) auditExportButtons(found auditResult) []action {
+	button := func(key, id, kind string) action {
+		return action{Key: key, ID: id, Icon: "file", Href: v.with("export", kind, "page", "")}
 	}
-	return action{Key: key, ID: "export", Icon: "file", Href: v.with("export", kind, "page", "")}
+	if len(found.gaps) > 0 {
+		return []action{button("audit.export.incomplete", "export", exportIncomplete)}
+	}
+	buttons := []action{button("audit.export", "export", exportComplete)}
+	if found.older != "" || v.query("page") != "" {
+		buttons = append(buttons, button("audit.export.anyway", "export-incomplete", exportIncomplete))
+	}
+	return buttons
 }
 
 // exportAudit responds with all matching records, oldest first. If the visitor has accepted gaps, each gap becomes a row.

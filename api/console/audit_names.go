@@ -78,7 +78,7 @@ func (v *visit) auditDetails(r *auditv1.Record) element {
 			label = tr(key)
 		}
 		switch {
-		case value == "", name == "page_token", slices.Contains(shown, value):
+		case value == "", name == "page_token", name == "full_page", name == "newest_first", slices.Contains(shown, value):
 		case value == "true":
 			details = append(details, muted(label))
 		case strings.HasPrefix(value, "sha256:"):

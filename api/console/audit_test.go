@@ -7,6 +7,7 @@ import (
 	"regexp"
 	"slices"
 	"strconv"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -32,6 +33,8 @@ type memoryAudit struct {
 	mu      sync.Mutex
 	records []*auditv1.Record
 	missing []string
+	// slowSince, if set, is the time that a search from the newest record does not get past.
+	slowSince *timestamppb.Timestamp
 	// rejected counts the failed calls that the API has recorded. Search does not return them.
 	rejected atomic.Int64
 }
@@ -52,7 +55,18 @@ func (a *memoryAudit) add(at time.Time, r *auditv1.Record) {
 func (a *memoryAudit) Search(_ context.Context, q *adminv1.SearchAuditRequest, send func(*adminv1.SearchAuditResponse) error) error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	for _, r := range a.records {
+	if a.slowSince != nil && q.GetUntil() == nil {
+		for { // until the page ends
+			if err := send(&adminv1.SearchAuditResponse{SearchedSince: a.slowSince}); err != nil {
+				return err
+			}
+		}
+	}
+	inOrder := slices.All(a.records)
+	if q.GetNewestFirst() {
+		inOrder = slices.Backward(a.records)
+	}
+	for _, r := range inOrder {
 		at := r.GetTimestamp().AsTime()
 		switch {
 		case at.Before(q.GetSince().AsTime()), q.GetUntil() != nil && !at.Before(q.GetUntil().AsTime()):
@@ -86,6 +100,19 @@ func TestAuditLogPagesThroughRecordsWithEqualTimes(t *testing.T) {
 	if !slices.Equal(got, want) {
 		t.Errorf("got the records %v", got)
 	}
+}
+
+func TestAnUnfinishedAuditSearchCanBeContinued(t *testing.T) {
+	d := newActionFixture(t)
+	d.audit.slowSince = timestamppb.New(time.Now().Add(-time.Hour))
+	d.audit.missing = []string{"an older file is damaged"}
+	d.audit.add(time.Now().Add(-2*time.Hour), &auditv1.Record{Action: "tag.push", Repository: "shop/old", Outcome: "accepted"})
+	first := d.get("/ui/projects/shop/audit")
+	first.has("The search is not complete", "Export even with gaps")
+	if strings.Contains(first.text(), "No matching records") {
+		t.Error("an unfinished search claims that nothing matches")
+	}
+	d.click(first, "Continue search").has("shop/old", "an older file is damaged")
 }
 
 func TestAuditLogFilters(t *testing.T) {

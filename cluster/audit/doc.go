@@ -18,9 +18,12 @@
 //     clock say so.
 //   - AUDIT-5: A result that may be incomplete includes the reason.
 //   - AUDIT-6: Verify detects everything that journal.Chain does, a missing beginning, a segment that differs from its
-//     copy, and a change that differs between members.
+//     copy or its index, and a change that differs between members.
 //   - AUDIT-7: After a restore or a failover, a note reports a gap unless the archive shows that all old nodes stopped cleanly. A
 //     node whose data directory was reverted reports a gap if the archive is ahead of it, or if the cluster is outdated.
+//   - AUDIT-8: A search by user, project, action or outcome skips the segments whose index excludes it. Indexes are separate
+//     files, and a missing or damaged index does not change a result.
+//   - AUDIT-9: HadRepositories, which logins and the creation of projects call, reads no segment.
 //
 // # Non-guarantees
 //

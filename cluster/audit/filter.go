@@ -21,6 +21,8 @@ type filter struct {
 	network      netip.Prefix
 	// needles are substrings of every matching line. Searching for them is many times faster than decoding the line.
 	needles [][]byte
+	// terms are in the index of every segment with a matching record.
+	terms []uint64
 }
 
 // newFilter rejects a request that cannot match any record, because an empty result would be misleading.
@@ -29,7 +31,7 @@ func newFilter(q *adminv1.SearchAuditRequest, adminActions []string) (*filter, e
 	invalid := func(format string, args ...any) (*filter, error) {
 		return nil, meta.Refuse(metav1.Kind_KIND_INVALID, metav1.Noun_NOUN_UNSPECIFIED, format, args...)
 	}
-	f := &filter{SearchAuditRequest: q, until: time.Date(9999, 1, 1, 0, 0, 0, 0, time.UTC)}
+	f := &filter{SearchAuditRequest: q, terms: termsOf(q), until: time.Date(9999, 1, 1, 0, 0, 0, 0, time.UTC)}
 	if q.GetSince() != nil {
 		f.since = q.GetSince().AsTime()
 	}

@@ -59,7 +59,7 @@ func (t *Trail) flushNode(ctx context.Context, id string) error {
 }
 
 func (t *Trail) flushOwn(ctx context.Context) error {
-	if _, err := (liveStore{t.journals, t}).list(ctx); err != nil { // writes the latest changes
+	if _, err := (liveStore{t.journals, t}).list(ctx, nil); err != nil { // writes the latest changes
 		return err
 	}
 	t.recordCheckpoint(ctx, actionFlush, "the node copies its records to the replica")

@@ -152,6 +152,10 @@ func (t *Trail) noteRevert(evidence string) {
 	previous := t.previous.Swap(nil)
 	if previous != nil {
 		t.Record(t.newGap(previous.stopped, "records%s may be missing: %s", describeSince(previous.stopped), evidence))
+		t.projects.locked(func(p *projectTable) {
+			p.Gaps++
+			p.Complete = time.Time{}
+		})
 	}
 }
 

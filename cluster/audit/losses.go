@@ -19,6 +19,11 @@ func decodeNoteOrRemoval(stream string, line []byte) *Record {
 	return nil
 }
 
+// mayRecordLoss reports whether describeLoss can return a text for a record.
+func mayRecordLoss(r *Record) bool {
+	return r.GetAction() == actionGap || r.GetAction() == actionDrop || r.GetAction() == actionRemoveNode
+}
+
 // describeLoss describes the records that are permanently lost according to record. It returns "" if none are, or if the
 // loss was already reported.
 func (r *Reading) describeLoss(record *Record) string {

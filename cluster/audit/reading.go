@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"sort"
 	"strings"
 	"sync"
 	"time"
@@ -18,6 +19,7 @@ import (
 	"github.com/pontoon-registry/pontoon/blobs"
 	"github.com/pontoon-registry/pontoon/cluster/journal"
 	"github.com/pontoon-registry/pontoon/meta"
+	auditv1 "github.com/pontoon-registry/pontoon/proto/pontoon/audit/v1"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
@@ -58,7 +60,7 @@ func readCluster(ctx context.Context, ledger meta.Ledger) clusterView {
 
 // source is the audit log of one current or former node: its own files and their copies in the archive.
 type source struct {
-	name string
+	id, name string
 	// own is nil if only the copies are available. copies is their prefix in the archive.
 	own    segmentStore
 	copies string
@@ -70,30 +72,38 @@ type source struct {
 type part struct {
 	journal.Segment
 	own, copied bool
+	// excluded is true if the node's index shows that the segment cannot match the search.
+	excluded bool
+	// indexDigest identifies the node's index of the segment. It is set only for Verify.
+	indexDigest []byte
 }
 
 // partsOf returns the segments of a stream, in order.
-func (s *source) partsOf(stream string) (parts []part) {
+func (s *source) partsOf(stream string) []part {
+	parts := make([]part, 0, len(s.parts)/len(streams))
 	for _, p := range s.parts {
 		if p.Stream == stream {
 			parts = append(parts, p)
 		}
 	}
-	slices.SortFunc(parts, func(a, b part) int { return a.Compare(b.Segment) })
+	sort.Slice(parts, func(i, j int) bool { // slices.SortFunc would copy two parts for each comparison
+		a, b := &parts[i], &parts[j]
+		return a.First < b.First || (a.First == b.First && a.From.Before(b.From))
+	})
 	return parts
 }
 
-func (s *source) list(ctx context.Context, own segmentStore) error {
+func (s *source) list(ctx context.Context, own segmentStore, req *auditv1.ListSegmentsRequest) error {
 	ctx, cancel := context.WithTimeout(ctx, listTimeout)
 	defer cancel()
-	all, err := own.list(ctx)
-	s.parts = map[segmentID]part{}
+	all, err := own.list(ctx, req)
+	s.parts = make(map[segmentID]part, len(all))
 	if err != nil && !errors.Is(err, errBehind) {
 		return err
 	}
 	s.own = own
-	for _, segment := range all {
-		s.parts[idOf(segment)] = part{Segment: segment, own: true}
+	for _, p := range all {
+		s.parts[idOf(p.Segment)] = p
 	}
 	return err
 }
@@ -131,6 +141,12 @@ type Reading struct {
 	// cpu is a semaphore that is held while the reading computes, but not while it fetches or sends. It is nil for
 	// ReadFolder.
 	cpu chan struct{}
+	// indexes is nil for ReadFolder.
+	indexes *indexCache
+	// unreadable is true once a search has failed to read a listed file.
+	unreadable bool
+	// fetching guards archive, partial, missing and source.own during concurrent calls of readOwn and readCopy.
+	fetching sync.Mutex
 }
 
 func (r *Reading) reportMissing(format string, args ...any) {
@@ -151,10 +167,10 @@ func ReadFolder(ctx context.Context, dir string) (*Reading, error) {
 		}
 	}
 	for _, dir := range dirs {
-		s := &source{name: filepath.Base(dir)}
+		s := &source{id: dir, name: filepath.Base(dir)}
 		js, err := openJournals(dir, nil)
 		if err == nil {
-			err = s.list(ctx, js)
+			err = s.list(ctx, js, nil)
 		}
 		if err != nil {
 			r.reportMissing("%v", err)
@@ -169,9 +185,17 @@ func ReadFolder(ctx context.Context, dir string) (*Reading, error) {
 	return r, nil
 }
 
-// withReading lists the files of all members, and the archive's copies of any other segments, and then calls use. With
-// allCopies it lists every copy.
-func (t *Trail) withReading(ctx context.Context, allCopies bool, use func(*Reading) error) error {
+type readOptions struct {
+	// terms are those of the search.
+	terms []uint64
+	// verify lists every copy, and the digests of the indexes.
+	verify bool
+	// reuseListing allows an earlier listing of the archive.
+	reuseListing bool
+}
+
+// withReading lists the files of all members, and the archive's copies of any other segments, and then calls use.
+func (t *Trail) withReading(ctx context.Context, o readOptions, use func(*Reading) error) error {
 	select {
 	case t.readers <- struct{}{}:
 		defer func() { <-t.readers }()
@@ -181,7 +205,7 @@ func (t *Trail) withReading(ctx context.Context, allCopies bool, use func(*Readi
 	}
 	c := readCluster(ctx, t.cfg.Ledger)
 	r := &Reading{archive: t.readableArchive(c.system), byID: map[string]*source{}, removalChecked: map[string]bool{}, cpu: t.cpu}
-	r.AdminActions = t.cfg.AdminActions
+	r.AdminActions, r.indexes = t.cfg.AdminActions, t.indexes
 	if c.system == nil {
 		r.reportMissing("all other nodes: this node is not in a cluster")
 		r.archive = nil
@@ -189,11 +213,12 @@ func (t *Trail) withReading(ctx context.Context, allCopies bool, use func(*Readi
 	c.members[t.cfg.NodeID] = cmp.Or(c.members[t.cfg.NodeID], t.cfg.NodeName, "this one")
 	ids := slices.Sorted(maps.Keys(c.members))
 	errs := make([]error, len(ids))
+	req := &auditv1.ListSegmentsRequest{Terms: o.terms, IndexDigests: o.verify}
 	var wg sync.WaitGroup
 	for i, id := range ids {
-		s := &source{name: fmt.Sprintf("%s (%.8s)", c.members[id], id)}
+		s := &source{id: id, name: fmt.Sprintf("%s (%.8s)", c.members[id], id)}
 		r.byID[id], r.sources = s, append(r.sources, s)
-		wg.Go(func() { errs[i] = s.list(ctx, t.storeOf(id)) })
+		wg.Go(func() { errs[i] = s.list(ctx, t.storeOf(id), req) })
 	}
 	wg.Wait()
 	for i, s := range r.sources {
@@ -202,14 +227,14 @@ func (t *Trail) withReading(ctx context.Context, allCopies bool, use func(*Readi
 			r.reportMissing("the pulls and denied requests of node %s, unless they are in the backups: %v", s.name, errs[i])
 		}
 	}
-	for _, cluster := range r.lineage(ctx, c.system) {
-		if r.archive != nil && cluster != "" {
-			r.addCopies(ctx, archivePrefix+cluster+"/", allCopies)
-		}
-	}
+	t.listCopies(ctx, r, c, o)
 	r.cpu <- struct{}{}
 	defer func() { <-r.cpu }()
-	return use(r)
+	err := use(r)
+	if r.unreadable { // the copy may have expired
+		t.listing.Store(nil)
+	}
+	return err
 }
 
 func (t *Trail) storeOf(id string) segmentStore {
@@ -249,7 +274,27 @@ func (r *Reading) lineage(ctx context.Context, system *metav1.System) []string {
 	return all
 }
 
-func (r *Reading) addCopies(ctx context.Context, prefix string, all bool) {
+// addCopy adds a segment of the archive, and reports whether its node has it too.
+func (r *Reading) addCopy(c archivedSegment) (s *source, own bool) {
+	s = r.byID[c.node]
+	if s == nil {
+		s = &source{id: c.node, name: fmt.Sprintf("former (%.8s)", c.node), parts: map[segmentID]part{}}
+		r.byID[c.node], r.sources = s, append(r.sources, s)
+	}
+	p := s.parts[idOf(c.segment)]
+	p.Segment, p.copied = c.segment, true
+	// An open segment may have been sealed and shipped after the node responded. A copy that ends earlier is from before the
+	// node's data directory was reverted.
+	if open := s.parts[openID(c.segment)]; open.own && c.segment.To.Unix() >= open.To.Unix() {
+		p.own = true
+		delete(s.parts, openID(c.segment))
+	}
+	s.copies, s.parts[idOf(c.segment)] = c.prefix+c.node+"/", p
+	return s, p.own
+}
+
+// addCopies adds and returns the archive's segments below prefix. Unless all is true, it omits most of those that their node has.
+func (r *Reading) addCopies(ctx context.Context, prefix string, all bool) (added []archivedSegment) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	timeout := time.AfterFunc(listTimeout, func() { cancel(fmt.Errorf("the backup storage %w", errUnresponsive)) })
@@ -257,19 +302,9 @@ func (r *Reading) addCopies(ctx context.Context, prefix string, all bool) {
 	checked := map[string]bool{} // keyed by node and stream
 	err := listArchive(ctx, r.archive, prefix, func(node string, segment journal.Segment) bool {
 		timeout.Reset(listTimeout)
-		s := r.byID[node]
-		if s == nil {
-			s = &source{name: fmt.Sprintf("former (%.8s)", node), parts: map[segmentID]part{}}
-			r.byID[node], r.sources = s, append(r.sources, s)
-		}
-		own, stream := s.parts[idOf(segment)].own, node+segment.Stream
-		// An open segment may have been sealed and shipped after the node responded. A copy that ends earlier is from before the
-		// node's data directory was reverted.
-		if open := s.parts[openID(segment)]; open.own && segment.To.Unix() >= open.To.Unix() {
-			own = true
-			delete(s.parts, openID(segment))
-		}
-		s.copies, s.parts[idOf(segment)] = prefix+node+"/", part{segment, own, true}
+		archived, stream := archivedSegment{prefix, node, segment}, node+segment.Stream
+		added = append(added, archived)
+		s, own := r.addCopy(archived)
 		if all || !own || checked[stream] {
 			return true
 		}
@@ -280,6 +315,7 @@ func (r *Reading) addCopies(ctx context.Context, prefix string, all bool) {
 		r.reportMissing("records that are only in the backups: %v", cmp.Or(context.Cause(ctx), err))
 		r.archive, r.partial = nil, true
 	}
+	return added
 }
 
 // withoutCPU releases the CPU semaphore to other readings while wait runs.
@@ -292,31 +328,44 @@ func (r *Reading) withoutCPU(wait func()) {
 }
 
 // readOwn and readCopy return errUnresponsive if the node or the archive has stopped responding. They report that in
-// missing only once.
-func (r *Reading) readOwn(ctx context.Context, s *source, p part) (content []byte, err error) {
-	if s.own == nil {
+// missing only once. Callers release the CPU semaphore.
+func (r *Reading) readOwn(ctx context.Context, s *source, p part) ([]byte, error) {
+	r.fetching.Lock()
+	own := s.own
+	r.fetching.Unlock()
+	if own == nil {
 		return nil, errUnresponsive
 	}
 	ctx, cancel := context.WithTimeout(ctx, readTimeout)
 	defer cancel()
-	r.withoutCPU(func() { content, err = s.own.read(ctx, p.Segment) })
-	if errors.Is(err, errUnresponsive) {
+	content, err := own.read(ctx, p.Segment)
+	r.fetching.Lock()
+	defer r.fetching.Unlock()
+	if errors.Is(err, errUnresponsive) && s.own != nil {
 		r.reportMissing("the remaining records of node %s, unless they are in the backups: %v", s.name, err)
 		s.own = nil
 	}
 	return content, err
 }
 
-func (r *Reading) readCopy(ctx context.Context, s *source, p part) (content []byte, err error) {
-	if r.archive == nil {
+func (r *Reading) readCopy(ctx context.Context, s *source, p part) ([]byte, error) {
+	r.fetching.Lock()
+	archive := r.archive
+	r.fetching.Unlock()
+	if archive == nil {
 		return nil, errUnresponsive
 	}
 	ctx, cancel := context.WithTimeout(ctx, readTimeout)
 	defer cancel()
-	r.withoutCPU(func() { content, err = r.archive.Get(ctx, s.copies+p.Name()) })
-	if err != nil && (errors.Is(err, blobs.ErrUnavailable) || ctx.Err() != nil) {
-		r.reportMissing("the remaining records that are only in the backups: %v", err)
-		r.archive, r.partial, err = nil, true, errUnresponsive
+	content, err := archive.Get(ctx, s.copies+p.Name())
+	if err == nil || (!errors.Is(err, blobs.ErrUnavailable) && ctx.Err() == nil) {
+		return content, err
 	}
-	return content, err
+	r.fetching.Lock()
+	defer r.fetching.Unlock()
+	if r.archive != nil {
+		r.reportMissing("the remaining records that are only in the backups: %v", err)
+	}
+	r.archive, r.partial = nil, true
+	return nil, errUnresponsive
 }

@@ -65,6 +65,7 @@ func (s *sweeper) sweep(ctx context.Context) error {
 		for _, stream := range streams {
 			err = errors.Join(err, s.expire(stream, r))
 		}
+		s.expireIndexes(r.keep)
 		if err == nil {
 			s.lastExpiry = time.Now()
 		}

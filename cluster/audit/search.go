@@ -2,6 +2,7 @@ package audit
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"errors"
 	"iter"
@@ -9,6 +10,7 @@ import (
 	"time"
 
 	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/pontoon-registry/pontoon/cluster/journal"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
@@ -18,16 +20,21 @@ import (
 // balancers do not close the connection as idle.
 const maxRecordsPerMessage, sendInterval = 500, 2 * time.Second
 
+// resultDelay is the time after which found records are sent before another file is read.
+const resultDelay = 100 * time.Millisecond
+
 // Search runs Reading.Search on the audit logs of all nodes.
 func (t *Trail) Search(ctx context.Context, q *adminv1.SearchAuditRequest, send func(*adminv1.SearchAuditResponse) error) error {
 	if _, err := newFilter(q, t.cfg.AdminActions); err != nil {
 		return err
 	}
-	return t.withReading(ctx, false, func(r *Reading) error { return r.Search(ctx, q, send) })
+	o := readOptions{terms: termsOf(q), reuseListing: q.GetNewestFirst()}
+	return t.withReading(ctx, o, func(r *Reading) error { return r.Search(ctx, q, send) })
 }
 
-// Search sends the matching records, oldest first, and each change only once. It stops at the first error from send, and
-// rejects an invalid filter with KIND_INVALID. Its memory use does not grow with the result.
+// Search sends the matching records, oldest first unless the request has newest_first, and each change only once. It stops at the
+// first error from send, and rejects an invalid filter with KIND_INVALID. Its memory use does not grow with the result. It ignores
+// page_size and page_token, which the caller applies after its permission checks.
 func (r *Reading) Search(ctx context.Context, q *adminv1.SearchAuditRequest, send func(*adminv1.SearchAuditResponse) error) error {
 	f, err := newFilter(q, r.AdminActions)
 	if err != nil {
@@ -35,26 +42,34 @@ func (r *Reading) Search(ctx context.Context, q *adminv1.SearchAuditRequest, sen
 	}
 	ctx, end := context.WithCancelCause(ctx)
 	defer end(nil)
-	var found []*Record
 	s := &scan{Reading: r, filter: f}
 	s.batchSender = batchSender{cancel: end, send: func() (err error) {
-		r.withoutCPU(func() { err = send(&adminv1.SearchAuditResponse{Records: found, Missing: r.missing, Losses: s.losses}) })
-		found, r.missing, s.losses = nil, nil, nil
+		out := &adminv1.SearchAuditResponse{Records: s.found, Missing: r.missing, Losses: s.losses, SearchedSince: s.searchedSince}
+		s.found, r.missing, s.losses, s.searchedSince = nil, nil, nil, nil
+		r.withoutCPU(func() { err = send(out) })
 		return err
 	}}
+	if q.GetNewestFirst() {
+		s.newestFirst(ctx)
+	} else {
+		s.oldestFirst(ctx)
+	}
+	s.sendNow(ctx)
+	return context.Cause(ctx)
+}
+
+func (s *scan) oldestFirst(ctx context.Context) {
 	var all, copies []iter.Seq[*Record]
-	for _, from := range r.sources {
+	for _, from := range s.sources {
 		copies = append(copies, s.records(ctx, from, changes))
 		all = append(all, s.records(ctx, from, requests), s.records(ctx, from, pulls))
 	}
 	for _, record := range merge(append(all, distinct(merge(copies, byPosition))), byTime) {
-		found = append(found, record)
-		if len(found) == maxRecordsPerMessage {
+		s.found = append(s.found, record)
+		if len(s.found) == maxRecordsPerMessage {
 			s.sendNow(ctx)
 		}
 	}
-	s.sendNow(ctx)
-	return context.Cause(ctx)
 }
 
 // batchSender sends the results that have accumulated. A send error cancels the context.
@@ -87,37 +102,62 @@ type scan struct {
 	*Reading
 	batchSender
 	filter *filter
-	losses []string
+	// The fields of the next message.
+	found         []*Record
+	losses        []string
+	searchedSince *timestamppb.Timestamp
 }
 
 // records yields the matching records in one stream of one node.
 func (s *scan) records(ctx context.Context, from *source, stream string) iter.Seq[*Record] {
 	return func(yield func(*Record) bool) {
-		parts := from.partsOf(stream)
-		later := s.partsWithLaterNotes(parts)
-		for i, p := range parts {
-			if i > 0 && p.First > parts[i-1].Last+1 &&
-				s.filter.mayMatchSegment(journal.Segment{Stream: stream, From: parts[i-1].To, To: p.From}) {
-				s.losses = append(s.losses, "node "+from.name+": "+journal.Span(parts[i-1].Last+1, p.First-1)+" missing before "+p.File())
-			}
-			if !s.filter.mayMatchSegment(p.Segment) && !slices.Contains(later, i) {
-				continue
+		for _, p := range s.partsToRead(from, stream) {
+			if len(s.found) > 0 && time.Since(s.sent) >= resultDelay {
+				s.sendNow(ctx)
 			}
 			if !s.keepAlive(ctx) {
 				return
 			}
-			content, err := s.readSegment(ctx, from, p)
+			var content []byte
+			var err error
+			s.withoutCPU(func() { content, err = s.readSegment(ctx, from, p) })
 			if err == nil {
-				err = s.match(from, p, content, yield)
+				err = s.scanLines(from, p, content, func(line []byte) error { return s.match(line, yield) })
 			}
 			if errors.Is(err, errStopped) {
 				return
 			}
-			if err != nil && !errors.Is(err, errUnresponsive) {
-				s.reportMissing("some of %s of node %s: %v", p.File(), from.name, err)
-			}
+			s.reportUnreadable(from, p, err)
 		}
 	}
+}
+
+// reportUnreadable reports the error of reading a segment, if there is one and it has not been reported.
+func (s *scan) reportUnreadable(from *source, p part, err error) {
+	if err != nil && !errors.Is(err, errUnresponsive) {
+		s.reportMissing("some of %s of node %s: %v", p.File(), from.name, err)
+		s.unreadable = true
+	}
+}
+
+// partsToRead returns the segments of a stream that may have matching records or notes on losses. It reports missing segments.
+func (s *scan) partsToRead(from *source, stream string) (selected []part) {
+	parts := from.partsOf(stream)
+	later := s.partsWithLaterNotes(parts)
+	for i, p := range parts {
+		if i > 0 && p.First > parts[i-1].Last+1 &&
+			s.filter.mayMatchSegment(journal.Segment{Stream: stream, From: parts[i-1].To, To: p.From}) {
+			s.losses = append(s.losses, "node "+from.name+": "+journal.Span(parts[i-1].Last+1, p.First-1)+" missing before "+p.File())
+		}
+		if !p.own {
+			x, _ := s.indexes.get(from.id, p.Segment)
+			p.excluded = x.excludes(s.filter.terms)
+		}
+		if !p.excluded && (s.filter.mayMatchSegment(p.Segment) || slices.Contains(later, i)) {
+			selected = append(selected, p)
+		}
+	}
+	return selected
 }
 
 // partsWithLaterNotes returns the positions of the first segments after the time range. A gap that includes the end of the range is
@@ -166,7 +206,25 @@ var (
 	errEdited  = errors.New("some lines are missing, or were edited and are omitted: run `pontoon audit verify`")
 )
 
-func (s *scan) match(from *source, p part, content []byte, yield func(*Record) bool) error {
+// match yields the record of a line if it matches.
+func (s *scan) match(line []byte, yield func(*Record) bool) error {
+	r := decode(line)
+	if r == nil || !journal.Intact(line) {
+		return errEdited
+	}
+	if s.filter.matches(fillRepository(r)) && !yield(r) {
+		return errStopped
+	}
+	return nil
+}
+
+// scanLines reports the losses that a segment records, and calls visit for the lines that may match. Only errStopped ends it early.
+// It also indexes a segment that only the archive has, for later searches.
+func (s *scan) scanLines(from *source, p part, content []byte, visit func(line []byte) error) error {
+	_, indexed := s.indexes.get(from.id, p.Segment)
+	if !indexed && !p.own && len(s.filter.terms) > 0 {
+		s.indexes.add(from.id, p.Segment, content)
+	}
 	text, err := journal.NewReader(content)
 	if err != nil {
 		return err
@@ -183,10 +241,9 @@ func (s *scan) match(from *source, p part, content []byte, yield func(*Record) b
 		if !s.filter.mayMatch(lines.Bytes()) || (s.onlyPulls && s.isBeforeRange(lines.Bytes())) {
 			continue
 		}
-		if r := decode(lines.Bytes()); r == nil || !journal.Intact(lines.Bytes()) {
-			err = errEdited
-		} else if s.filter.matches(fillRepository(r)) && !yield(r) {
-			return errStopped
+		err = cmp.Or(visit(lines.Bytes()), err)
+		if errors.Is(err, errStopped) {
+			return err
 		}
 	}
 	if next <= p.Last {
@@ -227,18 +284,26 @@ func merge(lists []iter.Seq[*Record], order func(a, b *Record) int) iter.Seq2[in
 // recovery, every version is kept.
 func distinct(copies iter.Seq2[int, *Record]) iter.Seq[*Record] {
 	return func(yield func(*Record) bool) {
-		var seen []*Record
+		var seen changeCopies
 		for _, r := range copies {
-			if len(seen) > 0 && byPosition(seen[0], r) != 0 {
-				seen = seen[:0]
-			}
-			if slices.ContainsFunc(seen, func(other *Record) bool { return proto.Equal(r, other) }) {
-				continue
-			}
-			seen = append(seen, r)
-			if !yield(r) {
+			if seen.add(r) && !yield(r) {
 				return
 			}
 		}
 	}
+}
+
+// changeCopies holds the versions of the change at the current position.
+type changeCopies []*Record
+
+// add reports whether a record is a new version, or has another position.
+func (c *changeCopies) add(r *Record) bool {
+	if len(*c) > 0 && byPosition((*c)[0], r) != 0 {
+		*c = (*c)[:0]
+	}
+	if slices.ContainsFunc(*c, func(other *Record) bool { return proto.Equal(r, other) }) {
+		return false
+	}
+	*c = append(*c, proto.CloneOf(r)) // the receiver of r may redact it
+	return true
 }

@@ -21,7 +21,7 @@ import (
 // segmentStore gives access to the segments on one node's disk.
 type segmentStore interface {
 	// list may return errBehind together with the segments.
-	list(context.Context) ([]journal.Segment, error)
+	list(context.Context, *auditv1.ListSegmentsRequest) ([]part, error)
 	// read returns fs.ErrNotExist if the file is gone.
 	read(context.Context, journal.Segment) ([]byte, error)
 }
@@ -39,9 +39,13 @@ func openJournals(dir string, clock func() time.Duration) (js journals, err erro
 	return js, nil
 }
 
-func (js journals) list(context.Context) (all []journal.Segment, _ error) {
+func (js journals) list(context.Context, *auditv1.ListSegmentsRequest) (all []part, _ error) {
 	for _, stream := range streams {
-		all = append(all, js[stream].Segments()...)
+		segments := js[stream].Segments()
+		all = slices.Grow(all, len(segments))
+		for _, s := range segments {
+			all = append(all, part{Segment: s, own: true})
+		}
 	}
 	return all, nil
 }
@@ -75,7 +79,7 @@ type liveStore struct {
 	trail *Trail
 }
 
-func (s liveStore) list(ctx context.Context) ([]journal.Segment, error) {
+func (s liveStore) list(ctx context.Context, req *auditv1.ListSegmentsRequest) ([]part, error) {
 	if err := s.trail.checkDiskHang(); err != nil {
 		return nil, err
 	}
@@ -92,7 +96,17 @@ func (s liveStore) list(ctx context.Context) ([]journal.Segment, error) {
 	s.trail.checkOutdated(ctx)
 	s.trail.queue.closeWindow(time.Second)
 	s.trail.flush()
-	all, err := s.journals.list(ctx)
+	all, err := s.journals.list(ctx, req)
+	for i, p := range all {
+		if len(req.GetTerms()) == 0 && !req.GetIndexDigests() {
+			break
+		}
+		x, _ := s.trail.indexes.get(s.trail.cfg.NodeID, p.Segment)
+		all[i].excluded = x.excludes(req.GetTerms())
+		if req.GetIndexDigests() {
+			all[i].indexDigest = x.digest()
+		}
+	}
 	if s.trail.problem("write") != nil {
 		err = errBehind
 	}
@@ -116,11 +130,15 @@ func (s trailService) ListSegments(req *auditv1.ListSegmentsRequest, to grpc.Ser
 	if req.GetFlush() {
 		return s.own.trail.flushOwn(to.Context())
 	}
-	all, err := s.own.list(to.Context())
+	all, err := s.own.list(to.Context(), req)
 	for chunk := range slices.Chunk(all, maxNamesPerMessage) {
 		out := &auditv1.ListSegmentsResponse{}
 		for _, segment := range chunk {
 			out.Names = append(out.Names, segment.Name())
+			out.Excluded = append(out.Excluded, segment.excluded)
+			if req.GetIndexDigests() {
+				out.IndexDigests = append(out.IndexDigests, segment.indexDigest)
+			}
 		}
 		if err := to.Send(out); err != nil {
 			return err
@@ -148,20 +166,27 @@ type peerStore struct {
 	client auditv1.TrailServiceClient
 }
 
-func (p *peerStore) list(ctx context.Context) (all []journal.Segment, err error) {
+func (p *peerStore) list(ctx context.Context, req *auditv1.ListSegmentsRequest) (all []part, err error) {
 	conn, err := p.dial()
 	if err != nil {
 		return nil, err
 	}
 	p.client = auditv1.NewTrailServiceClient(conn)
-	from, err := p.client.ListSegments(ctx, &auditv1.ListSegmentsRequest{})
+	from, err := p.client.ListSegments(ctx, req)
 	for err == nil {
 		var chunk *auditv1.ListSegmentsResponse
 		chunk, err = from.Recv()
-		for _, name := range chunk.GetNames() {
-			if s, ok := journal.ParseName(name); ok {
-				all = append(all, s)
+		all = slices.Grow(all, len(chunk.GetNames()))
+		for i, name := range chunk.GetNames() {
+			s, ok := journal.ParseName(name)
+			if !ok {
+				continue
 			}
+			listed := part{Segment: s, own: true, excluded: i < len(chunk.GetExcluded()) && chunk.GetExcluded()[i]}
+			if i < len(chunk.GetIndexDigests()) {
+				listed.indexDigest = chunk.GetIndexDigests()[i]
+			}
+			all = append(all, listed)
 		}
 	}
 	if errors.Is(err, io.EOF) {

@@ -93,6 +93,10 @@ type Trail struct {
 	queue    *queue
 	shipper  *shipper
 	senders  []*sender
+	indexes  *indexCache
+	projects *projectHistory
+	// listing is the last complete listing of the archive by a search, or nil.
+	listing atomic.Pointer[archiveListing]
 	// changesMu is held while a line is appended to the changes stream, because each line carries the cursor.
 	changesMu sync.Mutex
 	// readers is a semaphore for searches and verifications. cpu is held by the one that is computing.
@@ -125,6 +129,8 @@ func Open(c Config) (_ *Trail, err error) {
 	t := &Trail{
 		cfg:      c,
 		queue:    newQueue(),
+		indexes:  &indexCache{dir: filepath.Join(dir, indexFolder), entries: map[indexKey]cachedIndex{}},
+		projects: openProjectHistory(dir),
 		readers:  make(chan struct{}, maxReadings),
 		cpu:      make(chan struct{}, 1),
 		problems: map[string]error{},
@@ -203,6 +209,11 @@ func (t *Trail) Run(ctx context.Context) error {
 	tasks.Go(func() { _ = t.follower.Run(health.Part(ctx, "write changes")) }) // it logs errors and retries
 	tasks.Go(func() { t.drain(ctx) })
 	tasks.Go(func() { t.checkArchiveAhead(ctx) })
+	tasks.Go(func() { t.followProjects(ctx) })
+	tasks.Go(func() {
+		t.indexes.load(ctx)
+		every(sweepInterval, "index", t.indexSegments)
+	})
 	every(syncInterval, "rotate", func(ctx context.Context) error {
 		t.checkOutdated(ctx)
 		return t.syncAndSeal(t.cfg.Rotate)

@@ -25,7 +25,7 @@ const (
 
 // Verify runs Reading.Verify on the audit logs of all nodes and on all their copies.
 func (t *Trail) Verify(ctx context.Context, send func(*adminv1.VerifyAuditResponse) error) error {
-	return t.withReading(ctx, true, func(r *Reading) error { return r.Verify(ctx, send) })
+	return t.withReading(ctx, readOptions{verify: true}, func(r *Reading) error { return r.Verify(ctx, send) })
 }
 
 // Verify checks the audit logs for gaps and edits (AUDIT-6), and sends its findings. It stops at the first error from
@@ -93,6 +93,7 @@ func (v *verification) verifyStream(ctx context.Context, s *source, stream strin
 		if !p.copied && i+1 < len(parts) && parts[i+1].copied { // segments are shipped in order, so this one had a copy
 			v.addFinding(journal.Gap, s, p.File(), "the copy in the backups was removed")
 		}
+		earlierFaults := v.faults
 		lines, ok := v.readAndCompare(ctx, s, p)
 		if !ok {
 			chain, read = journal.Chain{}, false
@@ -102,6 +103,9 @@ func (v *verification) verifyStream(ctx context.Context, s *source, stream strin
 			v.addFinding(f.Kind, s, p.File(), "%s", f.Detail)
 		}
 		deletedThrough = max(deletedThrough, v.checkNotes(s, p, lines))
+		if v.faults == earlierFaults {
+			v.checkIndex(s, p, lines)
+		}
 	}
 	for i, p := range parts {
 		// A former node writes no note when its segments expire.
@@ -118,7 +122,9 @@ func (v *verification) verifyStream(ctx context.Context, s *source, stream strin
 // readAndCompare returns the lines of a segment, and compares the node's file with its copy.
 func (v *verification) readAndCompare(ctx context.Context, s *source, p part) (lines []byte, ok bool) {
 	get := func(read func(context.Context, *source, part) ([]byte, error), label string) ([]byte, bool) {
-		content, err := read(ctx, s, p)
+		var content []byte
+		var err error
+		v.withoutCPU(func() { content, err = read(ctx, s, p) })
 		switch {
 		case err == nil:
 			if content, err = journal.Unpack(content); err != nil {
@@ -150,6 +156,19 @@ func (v *verification) readAndCompare(ctx context.Context, s *source, p part) (l
 		v.addFinding(journal.Edit, s, p.File(), "the node's file and the copy in the backups differ")
 	}
 	return lines, true
+}
+
+// checkIndex compares a segment with the index by which this node's searches skip it.
+func (v *verification) checkIndex(s *source, p part, lines []byte) {
+	digest, holder := p.indexDigest, "that node"
+	if !p.own {
+		x, _ := v.indexes.get(s.id, p.Segment)
+		digest, holder = x.digest(), "the verifying node"
+	}
+	if len(digest) > 0 && !bytes.Equal(digest, buildIndex(p.Segment, lines).digest()) {
+		v.addFinding(journal.Edit, s, p.File(), "it does not match its index, so searches may skip it: one of the two was rewritten. "+
+			"To rebuild the index, delete the folder %q beside the audit files of %s, and restart the node", indexFolder, holder)
+	}
 }
 
 // checkNotes reports the losses that a segment records. It returns the line up to which notes explain the deletion of the

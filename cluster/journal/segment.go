@@ -9,9 +9,9 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/klauspost/compress/gzip"
@@ -41,18 +41,42 @@ type Segment struct {
 	Size int64
 }
 
+// The limits of the numbers in a name, which have at most 18 and 9 digits.
+const maxSeq, maxClockSeconds = 1e18 - 1, 1e9 - 1
+
+// Name returns the segment's name, which ParseName parses. Both avoid packages fmt and regexp, because every search lists all
+// segments of all nodes.
+func (s Segment) Name() string {
+	name := append(make([]byte, 0, 128), s.Stream...)
+	name = appendPadded(append(name, '-'), s.First, 12)
+	name = appendPadded(append(name, '-'), s.Last, 12)
+	name = appendTime(append(name, '-'), s.From.UTC())
+	name = appendTime(append(name, '-'), s.To.UTC())
+	name = strconv.AppendInt(append(name, '-'), int64(s.Clock/time.Second), 10)
+	name = append(name, ".jsonl"...)
+	if !s.Open {
+		name = append(name, ".gz"...)
+	}
+	return string(name)
+}
+
+func appendPadded(b []byte, n uint64, width int) []byte {
+	digits := strconv.AppendUint(make([]byte, 0, 20), n, 10)
+	for range width - len(digits) {
+		b = append(b, '0')
+	}
+	return append(b, digits...)
+}
+
 const timeLayout = "20060102T150405Z"
 
-var segmentName = regexp.MustCompile(`^([a-z]+)-(\d{12,18})-(\d{12,18})-(\w{16})-(\w{16})-(\d{1,9})\.jsonl(\.gz)?$`)
-
-// Name returns the segment's name, which ParseName parses.
-func (s Segment) Name() string {
-	name := fmt.Sprintf("%s-%012d-%012d-%s-%s-%d.jsonl", s.Stream, s.First, s.Last,
-		s.From.UTC().Format(timeLayout), s.To.UTC().Format(timeLayout), int64(s.Clock/time.Second))
-	if s.Open {
-		return name
-	}
-	return name + ".gz"
+// appendTime appends a time in timeLayout.
+func appendTime(b []byte, t time.Time) []byte {
+	year, month, day := t.Date()
+	hour, minute, second := t.Clock()
+	b = appendPadded(b, uint64(year*1e4+int(month)*100+day), 8)
+	b = appendPadded(append(b, 'T'), uint64(hour*1e4+minute*100+second), 6)
+	return append(b, 'Z')
 }
 
 // File returns the name of the segment's file. For an open segment it differs from Name.
@@ -65,18 +89,20 @@ func (s Segment) File() string {
 
 // ParseName parses a segment's name. ok is false for any other name.
 func ParseName(name string) (s Segment, ok bool) {
-	m := segmentName.FindStringSubmatch(name)
-	if m == nil {
+	base, extension, _ := strings.Cut(name, ".")
+	words := strings.Split(base, "-")
+	if len(words) != 6 || words[0] == "" || strings.ContainsFunc(words[0], func(r rune) bool { return r < 'a' || r > 'z' }) {
 		return s, false
 	}
 	// Parse errors are detected below, by comparing the result's name with the input.
-	s.Stream, s.Open = m[1], m[7] == ""
-	s.First, _ = strconv.ParseUint(m[2], 10, 64)
-	s.Last, _ = strconv.ParseUint(m[3], 10, 64)
-	s.From, _ = time.Parse(timeLayout, m[4])
-	s.To, _ = time.Parse(timeLayout, m[5])
-	s.Clock, _ = time.ParseDuration(m[6] + "s")
-	return s, s.Name() == name && 0 < s.First && s.First <= s.Last
+	s.Stream, s.Open = words[0], extension == "jsonl"
+	s.First, _ = strconv.ParseUint(words[1], 10, 64)
+	s.Last, _ = strconv.ParseUint(words[2], 10, 64)
+	s.From, _ = time.Parse(timeLayout, words[3])
+	s.To, _ = time.Parse(timeLayout, words[4])
+	seconds, _ := strconv.ParseUint(words[5], 10, 64)
+	s.Clock = time.Duration(min(seconds, maxClockSeconds)) * time.Second
+	return s, s.Name() == name && 0 < s.First && s.First <= s.Last && s.Last <= maxSeq
 }
 
 // Compare orders the segments of a stream.

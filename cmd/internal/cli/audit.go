@@ -23,15 +23,18 @@ type auditClient = adminv1connect.AuditServiceClient
 
 var auditService = newService(adminv1connect.NewAuditServiceClient)
 
+// maxAuditLimit is the largest page of the admin API.
+const maxAuditLimit = 1000
+
 func newAudit(a *app) *cobra.Command {
 	q := &adminv1.SearchAuditRequest{}
 	cmd := &cobra.Command{
 		Use: "audit", Short: "Search the audit log",
-		Long: "Show the audit records of all nodes that match all filters, oldest first. " +
+		Long: "Show the audit records of all nodes that match all filters, oldest first by default. " +
 			"Times are in UTC. -o json prints one record per line.\n" +
 			"Nodes and files that could not be read are listed at the end, and the exit code is then 5.\n\n" + auditNamesHelp,
 		Example: "  pontoon audit --repository payments/api --tag v1.4 --action delete\n" +
-			"  pontoon audit --actor robot:payments-ci --since 30d\n" +
+			"  pontoon audit --actor robot:payments-ci --limit 20\n" +
 			"  pontoon audit --action login --outcome denied --since 1h",
 		// audit runs a search and also has subcommands, so an argument is a misspelled subcommand.
 		Args: func(cmd *cobra.Command, args []string) error {
@@ -42,6 +45,9 @@ func newAudit(a *app) *cobra.Command {
 		},
 		SuggestionsMinimumDistance: 2,
 		RunE: func(cmd *cobra.Command, _ []string) error {
+			if q.GetPageSize() < 0 || q.GetPageSize() > maxAuditLimit {
+				return usageErrorf(cmd, "--limit: got %d, expected 1 to %d; --newest-first has no limit", q.GetPageSize(), maxAuditLimit)
+			}
 			source, err := a.openAuditSource(cmd)
 			if err != nil {
 				return err
@@ -50,10 +56,13 @@ func newAudit(a *app) *cobra.Command {
 				fmt.Fprintln(cmd.ErrOrStderr(), auditPolicyNote)
 			}
 			useRecordedNames(q)
+			q.FullPage = q.GetPageSize() > 0 || q.GetPageToken() != ""
 			var missing, losses []string
+			var nextPage string
 			out, shown := bufio.NewWriter(cmd.OutOrStdout()), 0
 			err = source.Search(cmd.Context(), q, func(part *adminv1.SearchAuditResponse) error {
 				missing, losses = append(missing, part.GetMissing()...), append(losses, part.GetLosses()...)
+				nextPage = part.GetNextPageToken()
 				for _, r := range part.GetRecords() {
 					shown++
 					if a.wantsJSON() {
@@ -71,6 +80,9 @@ func newAudit(a *app) *cobra.Command {
 			})
 			if err == nil && shown == 0 && !a.wantsJSON() {
 				fmt.Fprintln(cmd.ErrOrStderr(), "no record matches")
+			}
+			if err == nil && nextPage != "" {
+				fmt.Fprintf(cmd.ErrOrStderr(), "for older records, repeat the command with --page-token %s\n", nextPage)
 			}
 			if len(losses) > 0 {
 				fmt.Fprintf(cmd.ErrOrStderr(), "warning: the audit log has lost records:%s\n", formatFirstItems(losses))
@@ -92,6 +104,9 @@ func newAudit(a *app) *cobra.Command {
 	f.Var(singleValue{&q.Credential}, "credential", "filter by the `ID` of the secret that the actor logged in with")
 	f.Var(timeOrAge{&q.Since}, "since", "show records since this time: 30d, 12h, 2026-11-01 (UTC) or 2026-11-01T09:00:00+01:00")
 	f.Var(timeOrAge{&q.Until}, "until", "show records before this time, in the same formats as --since")
+	f.BoolVar(&q.NewestFirst, "newest-first", false, "start with the newest record")
+	f.Int32Var(&q.PageSize, "limit", 0, "show only the newest `N` records, newest first; at most 1000")
+	f.Var(singleValue{&q.PageToken}, "page-token", "continue a search at the `TOKEN` that --limit printed")
 	f.String("from", "", auditFromUsage)
 	a.addIdentityFlag(cmd)
 	cmd.AddCommand(newAuditVerify(a), newAuditRetention(a))

@@ -30,7 +30,7 @@ func (a *app) openAuditSource(cmd *cobra.Command) (auditSource, error) {
 			return nil, err
 		}
 		files.AdminActions = admin.AuditActions()
-		return files, a.decryptAuditFiles(cmd.Context(), files)
+		return fileAuditSource{files}, a.decryptAuditFiles(cmd.Context(), files)
 	}
 	if len(a.decryption.files) > 0 {
 		return nil, usageErrorf(cmd, "--identity needs --from: a node decrypts with backup.encryption.identityfile")
@@ -53,6 +53,13 @@ func (a *app) decryptAuditFiles(ctx context.Context, files *trail.Reading) error
 		return errors.Join(err, loadErr)
 	}
 	return nil
+}
+
+type fileAuditSource struct{ *trail.Reading }
+
+// Search implements auditSource.
+func (f fileAuditSource) Search(ctx context.Context, q *adminv1.SearchAuditRequest, handle func(*adminv1.SearchAuditResponse) error) error {
+	return admin.AuditPager{Search: f.Reading.Search}.Page(ctx, q, handle)
 }
 
 type nodeAuditSource struct{ app *app }

@@ -4,8 +4,11 @@ import (
 	"context"
 
 	"github.com/pontoon-registry/pontoon/api/admin"
+	"github.com/pontoon-registry/pontoon/cluster/audit"
 	"github.com/pontoon-registry/pontoon/meta/policy"
 )
+
+var _ admin.ProjectHistory = (*audit.Trail)(nil)
 
 // personalProjects returns the function that gives a user a personal project at login, or nil if that is turned off. A failure
 // does not fail the login.

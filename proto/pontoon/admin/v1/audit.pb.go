@@ -45,7 +45,16 @@ type SearchAuditRequest struct {
 	// A word in the record's subject, such as the name of a robot or a lock.
 	Subject string `protobuf:"bytes,10,opt,name=subject,proto3" json:"subject,omitempty"`
 	// The ID of the secret that the actor logged in with. Nodes of releases before command version 10 ignore it.
-	Credential    string `protobuf:"bytes,11,opt,name=credential,proto3" json:"credential,omitempty"`
+	Credential string `protobuf:"bytes,11,opt,name=credential,proto3" json:"credential,omitempty"`
+	// If true, the newest record is sent first. Losses are then reported when the search reaches them.
+	NewestFirst bool `protobuf:"varint,680,opt,name=newest_first,json=newestFirst,proto3" json:"newest_first,omitempty"`
+	// If page_size or page_token is set, the stream has one page, newest first. A page ends early, even without records, if the
+	// search takes long. Continue with the same filters until there is no next_page_token.
+	PageSize int32 `protobuf:"varint,681,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
+	// The next_page_token of the previous page. It is valid on every node.
+	PageToken string `protobuf:"bytes,682,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
+	// If true, a page does not end early.
+	FullPage      bool `protobuf:"varint,683,opt,name=full_page,json=fullPage,proto3" json:"full_page,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -157,13 +166,45 @@ func (x *SearchAuditRequest) GetCredential() string {
 	return ""
 }
 
+func (x *SearchAuditRequest) GetNewestFirst() bool {
+	if x != nil {
+		return x.NewestFirst
+	}
+	return false
+}
+
+func (x *SearchAuditRequest) GetPageSize() int32 {
+	if x != nil {
+		return x.PageSize
+	}
+	return 0
+}
+
+func (x *SearchAuditRequest) GetPageToken() string {
+	if x != nil {
+		return x.PageToken
+	}
+	return ""
+}
+
+func (x *SearchAuditRequest) GetFullPage() bool {
+	if x != nil {
+		return x.FullPage
+	}
+	return false
+}
+
 type SearchAuditResponse struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Records []*v1.Record           `protobuf:"bytes,1,rep,name=records,proto3" json:"records,omitempty"`
 	// Reasons why the result may be incomplete: nodes that did not respond, and files that could not be read.
 	Missing []string `protobuf:"bytes,2,rep,name=missing,proto3" json:"missing,omitempty"`
 	// Permanent losses of records that the audit logs report for the time range.
-	Losses        []string `protobuf:"bytes,3,rep,name=losses,proto3" json:"losses,omitempty"`
+	Losses []string `protobuf:"bytes,3,rep,name=losses,proto3" json:"losses,omitempty"`
+	// The progress of a long search from the newest record: exactly the matches since this time have been sent.
+	SearchedSince *timestamppb.Timestamp `protobuf:"bytes,680,opt,name=searched_since,json=searchedSince,proto3" json:"searched_since,omitempty"`
+	// Set in the last message of a page if the search is not complete.
+	NextPageToken string `protobuf:"bytes,681,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -217,6 +258,20 @@ func (x *SearchAuditResponse) GetLosses() []string {
 		return x.Losses
 	}
 	return nil
+}
+
+func (x *SearchAuditResponse) GetSearchedSince() *timestamppb.Timestamp {
+	if x != nil {
+		return x.SearchedSince
+	}
+	return nil
+}
+
+func (x *SearchAuditResponse) GetNextPageToken() string {
+	if x != nil {
+		return x.NextPageToken
+	}
+	return ""
 }
 
 type VerifyAuditRequest struct {
@@ -584,7 +639,7 @@ var File_pontoon_admin_v1_audit_proto protoreflect.FileDescriptor
 
 const file_pontoon_admin_v1_audit_proto_rawDesc = "" +
 	"\n" +
-	"\x1cpontoon/admin/v1/audit.proto\x12\x10pontoon.admin.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1cpontoon/audit/v1/audit.proto\"\xd2\x02\n" +
+	"\x1cpontoon/admin/v1/audit.proto\x12\x10pontoon.admin.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1cpontoon/audit/v1/audit.proto\"\xd2\x03\n" +
 	"\x12SearchAuditRequest\x12\x12\n" +
 	"\x04user\x18\x01 \x01(\tR\x04user\x12\x1e\n" +
 	"\n" +
@@ -601,11 +656,18 @@ const file_pontoon_admin_v1_audit_proto_rawDesc = "" +
 	" \x01(\tR\asubject\x12\x1e\n" +
 	"\n" +
 	"credential\x18\v \x01(\tR\n" +
-	"credential\"{\n" +
+	"credential\x12\"\n" +
+	"\fnewest_first\x18\xa8\x05 \x01(\bR\vnewestFirst\x12\x1c\n" +
+	"\tpage_size\x18\xa9\x05 \x01(\x05R\bpageSize\x12\x1e\n" +
+	"\n" +
+	"page_token\x18\xaa\x05 \x01(\tR\tpageToken\x12\x1c\n" +
+	"\tfull_page\x18\xab\x05 \x01(\bR\bfullPage\"\xe8\x01\n" +
 	"\x13SearchAuditResponse\x122\n" +
 	"\arecords\x18\x01 \x03(\v2\x18.pontoon.audit.v1.RecordR\arecords\x12\x18\n" +
 	"\amissing\x18\x02 \x03(\tR\amissing\x12\x16\n" +
-	"\x06losses\x18\x03 \x03(\tR\x06losses\"\x14\n" +
+	"\x06losses\x18\x03 \x03(\tR\x06losses\x12B\n" +
+	"\x0esearched_since\x18\xa8\x05 \x01(\v2\x1a.google.protobuf.TimestampR\rsearchedSince\x12'\n" +
+	"\x0fnext_page_token\x18\xa9\x05 \x01(\tR\rnextPageToken\"\x14\n" +
 	"\x12VerifyAuditRequest\"\x97\x01\n" +
 	"\x13VerifyAuditResponse\x12:\n" +
 	"\bfindings\x18\x01 \x03(\v2\x1e.pontoon.admin.v1.AuditFindingR\bfindings\x12\x18\n" +
@@ -663,24 +725,25 @@ var file_pontoon_admin_v1_audit_proto_depIdxs = []int32{
 	9,  // 0: pontoon.admin.v1.SearchAuditRequest.since:type_name -> google.protobuf.Timestamp
 	9,  // 1: pontoon.admin.v1.SearchAuditRequest.until:type_name -> google.protobuf.Timestamp
 	10, // 2: pontoon.admin.v1.SearchAuditResponse.records:type_name -> pontoon.audit.v1.Record
-	4,  // 3: pontoon.admin.v1.VerifyAuditResponse.findings:type_name -> pontoon.admin.v1.AuditFinding
-	11, // 4: pontoon.admin.v1.GetAuditRetentionResponse.keep:type_name -> google.protobuf.Duration
-	11, // 5: pontoon.admin.v1.GetAuditRetentionResponse.in_force:type_name -> google.protobuf.Duration
-	9,  // 6: pontoon.admin.v1.GetAuditRetentionResponse.set:type_name -> google.protobuf.Timestamp
-	11, // 7: pontoon.admin.v1.SetAuditRetentionRequest.keep:type_name -> google.protobuf.Duration
-	0,  // 8: pontoon.admin.v1.AuditService.SearchAudit:input_type -> pontoon.admin.v1.SearchAuditRequest
-	2,  // 9: pontoon.admin.v1.AuditService.VerifyAudit:input_type -> pontoon.admin.v1.VerifyAuditRequest
-	5,  // 10: pontoon.admin.v1.AuditService.GetAuditRetention:input_type -> pontoon.admin.v1.GetAuditRetentionRequest
-	7,  // 11: pontoon.admin.v1.AuditService.SetAuditRetention:input_type -> pontoon.admin.v1.SetAuditRetentionRequest
-	1,  // 12: pontoon.admin.v1.AuditService.SearchAudit:output_type -> pontoon.admin.v1.SearchAuditResponse
-	3,  // 13: pontoon.admin.v1.AuditService.VerifyAudit:output_type -> pontoon.admin.v1.VerifyAuditResponse
-	6,  // 14: pontoon.admin.v1.AuditService.GetAuditRetention:output_type -> pontoon.admin.v1.GetAuditRetentionResponse
-	8,  // 15: pontoon.admin.v1.AuditService.SetAuditRetention:output_type -> pontoon.admin.v1.SetAuditRetentionResponse
-	12, // [12:16] is the sub-list for method output_type
-	8,  // [8:12] is the sub-list for method input_type
-	8,  // [8:8] is the sub-list for extension type_name
-	8,  // [8:8] is the sub-list for extension extendee
-	0,  // [0:8] is the sub-list for field type_name
+	9,  // 3: pontoon.admin.v1.SearchAuditResponse.searched_since:type_name -> google.protobuf.Timestamp
+	4,  // 4: pontoon.admin.v1.VerifyAuditResponse.findings:type_name -> pontoon.admin.v1.AuditFinding
+	11, // 5: pontoon.admin.v1.GetAuditRetentionResponse.keep:type_name -> google.protobuf.Duration
+	11, // 6: pontoon.admin.v1.GetAuditRetentionResponse.in_force:type_name -> google.protobuf.Duration
+	9,  // 7: pontoon.admin.v1.GetAuditRetentionResponse.set:type_name -> google.protobuf.Timestamp
+	11, // 8: pontoon.admin.v1.SetAuditRetentionRequest.keep:type_name -> google.protobuf.Duration
+	0,  // 9: pontoon.admin.v1.AuditService.SearchAudit:input_type -> pontoon.admin.v1.SearchAuditRequest
+	2,  // 10: pontoon.admin.v1.AuditService.VerifyAudit:input_type -> pontoon.admin.v1.VerifyAuditRequest
+	5,  // 11: pontoon.admin.v1.AuditService.GetAuditRetention:input_type -> pontoon.admin.v1.GetAuditRetentionRequest
+	7,  // 12: pontoon.admin.v1.AuditService.SetAuditRetention:input_type -> pontoon.admin.v1.SetAuditRetentionRequest
+	1,  // 13: pontoon.admin.v1.AuditService.SearchAudit:output_type -> pontoon.admin.v1.SearchAuditResponse
+	3,  // 14: pontoon.admin.v1.AuditService.VerifyAudit:output_type -> pontoon.admin.v1.VerifyAuditResponse
+	6,  // 15: pontoon.admin.v1.AuditService.GetAuditRetention:output_type -> pontoon.admin.v1.GetAuditRetentionResponse
+	8,  // 16: pontoon.admin.v1.AuditService.SetAuditRetention:output_type -> pontoon.admin.v1.SetAuditRetentionResponse
+	13, // [13:17] is the sub-list for method output_type
+	9,  // [9:13] is the sub-list for method input_type
+	9,  // [9:9] is the sub-list for extension type_name
+	9,  // [9:9] is the sub-list for extension extendee
+	0,  // [0:9] is the sub-list for field type_name
 }
 
 func init() { file_pontoon_admin_v1_audit_proto_init() }

@@ -242,7 +242,11 @@ func (x *Record) GetCount() uint64 {
 type ListSegmentsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// If true, the node copies all its records to the backups and the replica, and lists nothing. An older release lists its files.
-	Flush         bool `protobuf:"varint,500,opt,name=flush,proto3" json:"flush,omitempty"`
+	Flush bool `protobuf:"varint,500,opt,name=flush,proto3" json:"flush,omitempty"`
+	// Hashes of the user, project, action and outcome that a search selects.
+	Terms []uint64 `protobuf:"fixed64,680,rep,packed,name=terms,proto3" json:"terms,omitempty"`
+	// If true, the response has index_digests.
+	IndexDigests  bool `protobuf:"varint,681,opt,name=index_digests,json=indexDigests,proto3" json:"index_digests,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -284,9 +288,27 @@ func (x *ListSegmentsRequest) GetFlush() bool {
 	return false
 }
 
+func (x *ListSegmentsRequest) GetTerms() []uint64 {
+	if x != nil {
+		return x.Terms
+	}
+	return nil
+}
+
+func (x *ListSegmentsRequest) GetIndexDigests() bool {
+	if x != nil {
+		return x.IndexDigests
+	}
+	return false
+}
+
 type ListSegmentsResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Names         []string               `protobuf:"bytes,1,rep,name=names,proto3" json:"names,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Names []string               `protobuf:"bytes,1,rep,name=names,proto3" json:"names,omitempty"`
+	// For each name, whether the file's index lacks one of the terms. An older release sends none.
+	Excluded []bool `protobuf:"varint,680,rep,packed,name=excluded,proto3" json:"excluded,omitempty"`
+	// For each name, the SHA-256 of the file's index, which is empty without an index. An older release sends none.
+	IndexDigests  [][]byte `protobuf:"bytes,681,rep,name=index_digests,json=indexDigests,proto3" json:"index_digests,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -324,6 +346,20 @@ func (*ListSegmentsResponse) Descriptor() ([]byte, []int) {
 func (x *ListSegmentsResponse) GetNames() []string {
 	if x != nil {
 		return x.Names
+	}
+	return nil
+}
+
+func (x *ListSegmentsResponse) GetExcluded() []bool {
+	if x != nil {
+		return x.Excluded
+	}
+	return nil
+}
+
+func (x *ListSegmentsResponse) GetIndexDigests() [][]byte {
+	if x != nil {
+		return x.IndexDigests
 	}
 	return nil
 }
@@ -449,11 +485,15 @@ const file_pontoon_audit_v1_audit_proto_rawDesc = "" +
 	"\brevision\x18\x12 \x01(\x04R\brevision\x12\x12\n" +
 	"\x04step\x18\x13 \x01(\x04R\x04step\x12\x16\n" +
 	"\x06status\x18\x14 \x01(\x04R\x06status\x12\x14\n" +
-	"\x05count\x18\x15 \x01(\x04R\x05count\",\n" +
+	"\x05count\x18\x15 \x01(\x04R\x05count\"i\n" +
 	"\x13ListSegmentsRequest\x12\x15\n" +
-	"\x05flush\x18\xf4\x03 \x01(\bR\x05flush\",\n" +
+	"\x05flush\x18\xf4\x03 \x01(\bR\x05flush\x12\x15\n" +
+	"\x05terms\x18\xa8\x05 \x03(\x06R\x05terms\x12$\n" +
+	"\rindex_digests\x18\xa9\x05 \x01(\bR\findexDigests\"o\n" +
 	"\x14ListSegmentsResponse\x12\x14\n" +
-	"\x05names\x18\x01 \x03(\tR\x05names\"(\n" +
+	"\x05names\x18\x01 \x03(\tR\x05names\x12\x1b\n" +
+	"\bexcluded\x18\xa8\x05 \x03(\bR\bexcluded\x12$\n" +
+	"\rindex_digests\x18\xa9\x05 \x03(\fR\findexDigests\"(\n" +
 	"\x12ReadSegmentRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\"/\n" +
 	"\x13ReadSegmentResponse\x12\x18\n" +

@@ -49,7 +49,7 @@ const (
 
 // AuditServiceClient is a client for the pontoon.admin.v1.AuditService service.
 type AuditServiceClient interface {
-	// SearchAudit streams the matching records, oldest first. Each change appears only once.
+	// SearchAudit streams the matching records, oldest first by default. Each change appears only once.
 	SearchAudit(context.Context, *v1.SearchAuditRequest) (*connect.ServerStreamForClient[v1.SearchAuditResponse], error)
 	// VerifyAudit checks for missing, edited and reordered lines.
 	VerifyAudit(context.Context, *v1.VerifyAuditRequest) (*connect.ServerStreamForClient[v1.VerifyAuditResponse], error)
@@ -135,7 +135,7 @@ func (c *auditServiceClient) SetAuditRetention(ctx context.Context, req *v1.SetA
 
 // AuditServiceHandler is an implementation of the pontoon.admin.v1.AuditService service.
 type AuditServiceHandler interface {
-	// SearchAudit streams the matching records, oldest first. Each change appears only once.
+	// SearchAudit streams the matching records, oldest first by default. Each change appears only once.
 	SearchAudit(context.Context, *v1.SearchAuditRequest, *connect.ServerStream[v1.SearchAuditResponse]) error
 	// VerifyAudit checks for missing, edited and reordered lines.
 	VerifyAudit(context.Context, *v1.VerifyAuditRequest, *connect.ServerStream[v1.VerifyAuditResponse]) error

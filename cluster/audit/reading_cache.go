@@ -1,0 +1,60 @@
+package audit
+
+import (
+	"context"
+	"maps"
+	"time"
+
+	"github.com/pontoon-registry/pontoon/cluster/journal"
+)
+
+// listingAge limits how long searches from the newest record reuse a listing of the archive, which takes a request for each node
+// and stream.
+const listingAge = 10 * time.Minute
+
+// archiveListing holds the copies that a search needed besides the members' own files. It is immutable.
+type archiveListing struct {
+	at time.Time
+	// starts holds the first line of each member's streams. If these change, other copies are needed.
+	starts map[[2]string]uint64
+	copies []archivedSegment
+}
+
+type archivedSegment struct {
+	prefix, node string
+	segment      journal.Segment
+}
+
+// listCopies adds the archive's segments to a reading that has listed the members.
+func (t *Trail) listCopies(ctx context.Context, r *Reading, c clusterView, o readOptions) {
+	listing := &archiveListing{at: time.Now(), starts: r.starts()}
+	last := t.listing.Load()
+	isCurrent := last != nil && time.Since(last.at) < listingAge && maps.Equal(last.starts, listing.starts)
+	if o.reuseListing && isCurrent && len(r.missing) == 0 {
+		for _, archived := range last.copies {
+			r.addCopy(archived)
+		}
+		return
+	}
+	for _, cluster := range r.lineage(ctx, c.system) {
+		if r.archive != nil && cluster != "" {
+			listing.copies = append(listing.copies, r.addCopies(ctx, archivePrefix+cluster+"/", o.verify)...)
+		}
+	}
+	if !o.verify && len(r.missing) == 0 {
+		t.listing.Store(listing)
+	}
+}
+
+func (r *Reading) starts() map[[2]string]uint64 {
+	starts := map[[2]string]uint64{}
+	for _, s := range r.sources {
+		for id := range s.parts {
+			key := [2]string{s.id, id.stream}
+			if first, found := starts[key]; !found || id.first < first {
+				starts[key] = id.first
+			}
+		}
+	}
+	return starts
+}
