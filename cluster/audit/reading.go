@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/pontoon-registry/pontoon/blobs"
 	"github.com/pontoon-registry/pontoon/cluster/journal"
@@ -186,8 +187,9 @@ func ReadFolder(ctx context.Context, dir string) (*Reading, error) {
 }
 
 type readOptions struct {
-	// terms are those of the search.
+	// terms and since are those of the search.
 	terms []uint64
+	since *timestamppb.Timestamp
 	// verify lists every copy, and the digests of the indexes.
 	verify bool
 	// reuseListing allows an earlier listing of the archive.
@@ -213,7 +215,7 @@ func (t *Trail) withReading(ctx context.Context, o readOptions, use func(*Readin
 	c.members[t.cfg.NodeID] = cmp.Or(c.members[t.cfg.NodeID], t.cfg.NodeName, "this one")
 	ids := slices.Sorted(maps.Keys(c.members))
 	errs := make([]error, len(ids))
-	req := &auditv1.ListSegmentsRequest{Terms: o.terms, IndexDigests: o.verify}
+	req := &auditv1.ListSegmentsRequest{Terms: o.terms, Since: o.since, IndexDigests: o.verify}
 	var wg sync.WaitGroup
 	for i, id := range ids {
 		s := &source{id: id, name: fmt.Sprintf("%s (%.8s)", c.members[id], id)}

@@ -28,7 +28,7 @@ func (t *Trail) Search(ctx context.Context, q *adminv1.SearchAuditRequest, send 
 	if _, err := newFilter(q, t.cfg.AdminActions); err != nil {
 		return err
 	}
-	o := readOptions{terms: termsOf(q), reuseListing: q.GetNewestFirst()}
+	o := readOptions{terms: termsOf(q), since: q.GetSince(), reuseListing: q.GetNewestFirst()}
 	return t.withReading(ctx, o, func(r *Reading) error { return r.Search(ctx, q, send) })
 }
 
@@ -144,10 +144,13 @@ func (s *scan) reportUnreadable(from *source, p part, err error) {
 func (s *scan) partsToRead(from *source, stream string) (selected []part) {
 	parts := from.partsOf(stream)
 	later := s.partsWithLaterNotes(parts)
+	var previous part // the one that ends last: copies can lie within joined segments
 	for i, p := range parts {
-		if i > 0 && p.First > parts[i-1].Last+1 &&
-			s.filter.mayMatchSegment(journal.Segment{Stream: stream, From: parts[i-1].To, To: p.From}) {
-			s.losses = append(s.losses, "node "+from.name+": "+journal.Span(parts[i-1].Last+1, p.First-1)+" missing before "+p.File())
+		if i > 0 && p.First > previous.Last+1 && s.filter.mayMatchSegment(journal.Segment{Stream: stream, From: previous.To, To: p.From}) {
+			s.losses = append(s.losses, "node "+from.name+": "+journal.Span(previous.Last+1, p.First-1)+" missing before "+p.File())
+		}
+		if p.Last >= previous.Last {
+			previous = p
 		}
 		if !p.own {
 			x, _ := s.indexes.get(from.id, p.Segment)

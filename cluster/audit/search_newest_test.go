@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"iter"
 	"math/rand/v2"
+	"os"
 	"slices"
 	"sync/atomic"
 	"testing"
@@ -113,6 +114,23 @@ func TestProgressIsNotReportedJustBeforeTheFirstResults(t *testing.T) {
 			}
 			return nil
 		}))
+	})
+}
+
+func TestFilesBeforeTheRangeAreListedAsOne(t *testing.T) {
+	withFixture(t, func(f *fixture) {
+		reader, writer := f.open("solo"), f.open("two")
+		f.sealOnePerUser(writer)
+		check(writer.shipper.ship(f.Context()))
+		f.sealOnePerUser(writer)
+		since := timestamppb.New(time.Now().Add(-2 * time.Second))
+		if listed := must(writer.journals.list(f.Context(), &auditv1.ListSegmentsRequest{Since: since})); len(listed) != 6 {
+			t.Errorf("listed %d segments, expected the first, a joined one and the last four", len(listed))
+		}
+		check(os.Remove(f.files("two/pulls-*")[18]))
+		f.open("two")
+		found, missing := f.search(reader, &query{Action: "pull", Since: since, NewestFirst: true})
+		f.wantMatch(fmt.Sprint(len(found), missing), `2 .node two .two.: record 19 is missing before \S+`)
 	})
 }
 

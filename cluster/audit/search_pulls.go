@@ -18,7 +18,7 @@ func (t *Trail) SearchPulls(ctx context.Context, since, until time.Time, send fu
 		Since:   timestamppb.New(since),
 		Until:   timestamppb.New(until),
 	}
-	return t.withReading(ctx, readOptions{}, func(r *Reading) error {
+	return t.withReading(ctx, readOptions{since: q.GetSince()}, func(r *Reading) error {
 		r.onlyPulls = true
 		return r.Search(ctx, q, send)
 	})

@@ -39,15 +39,32 @@ func openJournals(dir string, clock func() time.Duration) (js journals, err erro
 	return js, nil
 }
 
-func (js journals) list(context.Context, *auditv1.ListSegmentsRequest) (all []part, _ error) {
+func (js journals) list(_ context.Context, req *auditv1.ListSegmentsRequest) (all []part, _ error) {
 	for _, stream := range streams {
 		segments := js[stream].Segments()
+		if req.GetSince() != nil {
+			segments = joinBefore(segments, req.GetSince().AsTime())
+		}
 		all = slices.Grow(all, len(segments))
 		for _, s := range segments {
 			all = append(all, part{Segment: s, own: true})
 		}
 	}
 	return all, nil
+}
+
+// joinBefore joins the consecutive segments of a stream that end before a time. A search only needs to know that they exist. The
+// first segment is kept, because the listing of the archive stops at it.
+func joinBefore(segments []journal.Segment, since time.Time) (joined []journal.Segment) {
+	for _, s := range segments {
+		last := len(joined) - 1
+		if last > 0 && !s.Open && s.To.Before(since) && !s.To.Before(joined[last].To) && s.First == joined[last].Last+1 {
+			joined[last].Last, joined[last].To = s.Last, s.To
+		} else {
+			joined = append(joined, s)
+		}
+	}
+	return joined
 }
 
 func (js journals) read(_ context.Context, s journal.Segment) ([]byte, error) {

@@ -246,7 +246,9 @@ type ListSegmentsRequest struct {
 	// Hashes of the user, project, action and outcome that a search selects.
 	Terms []uint64 `protobuf:"fixed64,680,rep,packed,name=terms,proto3" json:"terms,omitempty"`
 	// If true, the response has index_digests.
-	IndexDigests  bool `protobuf:"varint,681,opt,name=index_digests,json=indexDigests,proto3" json:"index_digests,omitempty"`
+	IndexDigests bool `protobuf:"varint,681,opt,name=index_digests,json=indexDigests,proto3" json:"index_digests,omitempty"`
+	// Consecutive files that end before this time may be listed under one name, which cannot be read.
+	Since         *timestamppb.Timestamp `protobuf:"bytes,682,opt,name=since,proto3" json:"since,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -300,6 +302,13 @@ func (x *ListSegmentsRequest) GetIndexDigests() bool {
 		return x.IndexDigests
 	}
 	return false
+}
+
+func (x *ListSegmentsRequest) GetSince() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Since
+	}
+	return nil
 }
 
 type ListSegmentsResponse struct {
@@ -485,11 +494,12 @@ const file_pontoon_audit_v1_audit_proto_rawDesc = "" +
 	"\brevision\x18\x12 \x01(\x04R\brevision\x12\x12\n" +
 	"\x04step\x18\x13 \x01(\x04R\x04step\x12\x16\n" +
 	"\x06status\x18\x14 \x01(\x04R\x06status\x12\x14\n" +
-	"\x05count\x18\x15 \x01(\x04R\x05count\"i\n" +
+	"\x05count\x18\x15 \x01(\x04R\x05count\"\x9c\x01\n" +
 	"\x13ListSegmentsRequest\x12\x15\n" +
 	"\x05flush\x18\xf4\x03 \x01(\bR\x05flush\x12\x15\n" +
 	"\x05terms\x18\xa8\x05 \x03(\x06R\x05terms\x12$\n" +
-	"\rindex_digests\x18\xa9\x05 \x01(\bR\findexDigests\"o\n" +
+	"\rindex_digests\x18\xa9\x05 \x01(\bR\findexDigests\x121\n" +
+	"\x05since\x18\xaa\x05 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\"o\n" +
 	"\x14ListSegmentsResponse\x12\x14\n" +
 	"\x05names\x18\x01 \x03(\tR\x05names\x12\x1b\n" +
 	"\bexcluded\x18\xa8\x05 \x03(\bR\bexcluded\x12$\n" +
@@ -525,15 +535,16 @@ var file_pontoon_audit_v1_audit_proto_goTypes = []any{
 }
 var file_pontoon_audit_v1_audit_proto_depIdxs = []int32{
 	5, // 0: pontoon.audit.v1.Record.timestamp:type_name -> google.protobuf.Timestamp
-	1, // 1: pontoon.audit.v1.TrailService.ListSegments:input_type -> pontoon.audit.v1.ListSegmentsRequest
-	3, // 2: pontoon.audit.v1.TrailService.ReadSegment:input_type -> pontoon.audit.v1.ReadSegmentRequest
-	2, // 3: pontoon.audit.v1.TrailService.ListSegments:output_type -> pontoon.audit.v1.ListSegmentsResponse
-	4, // 4: pontoon.audit.v1.TrailService.ReadSegment:output_type -> pontoon.audit.v1.ReadSegmentResponse
-	3, // [3:5] is the sub-list for method output_type
-	1, // [1:3] is the sub-list for method input_type
-	1, // [1:1] is the sub-list for extension type_name
-	1, // [1:1] is the sub-list for extension extendee
-	0, // [0:1] is the sub-list for field type_name
+	5, // 1: pontoon.audit.v1.ListSegmentsRequest.since:type_name -> google.protobuf.Timestamp
+	1, // 2: pontoon.audit.v1.TrailService.ListSegments:input_type -> pontoon.audit.v1.ListSegmentsRequest
+	3, // 3: pontoon.audit.v1.TrailService.ReadSegment:input_type -> pontoon.audit.v1.ReadSegmentRequest
+	2, // 4: pontoon.audit.v1.TrailService.ListSegments:output_type -> pontoon.audit.v1.ListSegmentsResponse
+	4, // 5: pontoon.audit.v1.TrailService.ReadSegment:output_type -> pontoon.audit.v1.ReadSegmentResponse
+	4, // [4:6] is the sub-list for method output_type
+	2, // [2:4] is the sub-list for method input_type
+	2, // [2:2] is the sub-list for extension type_name
+	2, // [2:2] is the sub-list for extension extendee
+	0, // [0:2] is the sub-list for field type_name
 }
 
 func init() { file_pontoon_audit_v1_audit_proto_init() }
