@@ -52,6 +52,8 @@ type Options struct {
 	ClusterYAML []string // lines added to the section "cluster:"; NODE is replaced by the node's name
 	// BeforeStart, if set, is called after the configuration files are written and before any node runs.
 	BeforeStart func(*Cluster)
+	// BeforeReady, if set, is called once the first nodes run, and before they must be ready.
+	BeforeReady func(*Cluster)
 }
 
 // NewCluster starts the nodes, waits until all are ready, and starts HAProxy in front of them.
@@ -213,6 +215,10 @@ func (d *Cluster) Start() {
 	d.T.Helper()
 	for _, n := range d.Nodes {
 		n.Start()
+	}
+	if d.Options.BeforeReady != nil {
+		d.Options.BeforeReady(d)
+		d.Options.BeforeReady = nil
 	}
 	for _, n := range d.Nodes {
 		n.WaitReady()

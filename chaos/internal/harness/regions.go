@@ -79,8 +79,15 @@ func (r *Regions) border(region int) (pairs []proxy.Pair) {
 }
 
 // CutOff drops the traffic between a region and the others until heal is called.
-func (r *Regions) CutOff(region int) (heal func()) {
-	heal, err := r.Mesh.Set(r.border(region), proxy.Hole())
+func (r *Regions) CutOff(region int) (heal func()) { return r.cut(r.border(region)) }
+
+// CutOffNodes is like CutOff, but the other regions still reach the region's store, as they may with a cloud's object store.
+func (r *Regions) CutOffNodes(region int) (heal func()) {
+	return r.cut(slices.DeleteFunc(r.border(region), func(p proxy.Pair) bool { return p.To == RegionName(region) }))
+}
+
+func (r *Regions) cut(pairs []proxy.Pair) (heal func()) {
+	heal, err := r.Mesh.Set(pairs, proxy.Hole())
 	Must(r.t, err)
 	return heal
 }
@@ -135,10 +142,17 @@ func (r *Regions) StorageYAML(addr func(region int) string) string {
 	return yaml.String()
 }
 
-// AddRegions adds the stores of all regions to the node's cluster, and waits until they are filled.
-func (n *Node) AddRegions() {
-	n.T.Helper()
-	n.MustCLI("region", "add", RegionName(0), RegionName(1), RegionName(2))
+// AddRegions adds the stores of all regions to a cluster that is starting, and waits until they are filled.
+func AddRegions(d *Cluster) {
+	d.T.Helper()
+	n := d.Leader(time.Minute)
+	Eventually(d.T, time.Minute, "the stores to be added", func() error {
+		_, err := n.CLI("region", "add", RegionName(0), RegionName(1), RegionName(2))
+		if err != nil {
+			time.Sleep(500 * time.Millisecond) // nodes are still joining
+		}
+		return err
+	})
 	n.WaitFilled()
 }
 

@@ -31,7 +31,7 @@ func NewRegionalCluster(t *testing.T, store Store, perRegion int, o Options, rul
 	var buckets []*Bucket
 	if store == nil {
 		buckets = []*Bucket{NewBucket(t), NewBucket(t), NewBucket(t)}
-		store, o.Storage = buckets[0], c.storage
+		store, o.Storage, o.BeforeReady = buckets[0], c.storage, AddRegions
 	}
 	c.Regions, o.Regional = NewRegions(t, proxy.NewMesh(), buckets), true
 	t.Cleanup(func() { Must(t, c.Mesh.Close()) })
@@ -56,9 +56,6 @@ func NewRegionalCluster(t *testing.T, store Store, perRegion int, o Options, rul
 	}
 	c.AuthCluster = NewAuthCluster(t, store, o, people...)
 	c.MustApplyRules(rules)
-	if buckets != nil {
-		c.Nodes[0].AddRegions()
-	}
 	for _, n := range nonVoters {
 		Must(t, os.Link(c.HtpasswdFile(c.Nodes[0]), c.HtpasswdFile(n)))
 		c.Nodes = append(c.Nodes, n)
