@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/pontoon-registry/pontoon/cluster"
+	"github.com/pontoon-registry/pontoon/cluster/backup"
 	"github.com/pontoon-registry/pontoon/cmd/config"
 	"github.com/pontoon-registry/pontoon/cmd/internal/server"
 	"github.com/pontoon-registry/pontoon/cmd/verb"
@@ -39,14 +40,18 @@ func (a *app) restoreFromRegions(
 	if err := others.Layers.RestoreLayers(ctx, v, config.OwnStore, store.Own(), record, tally.add); err != nil {
 		return fmt.Errorf("copy layers from other regions to %s (run the command again to continue): %w", store.Location(), err)
 	}
+	result.filled, result.checkReason = tally, ""
+	if err := a.markMissingLayers(ctx, into, store, result); err != nil { // in the stores that were imported in place
+		return err
+	}
+	for _, l := range result.missing {
+		tally.add(backup.LayerResult{Layer: l})
+	}
+	result.missing = nil
 	if tally.MissingCount > 0 && !acceptMissing {
 		err := fmt.Errorf("the restore did not finish, because %d layers are in none of the available stores. List the stores of all "+
 			"surviving regions under regions, or use --accept-missing to mark the layers as lost:%s", tally.MissingCount, tally.missingList())
 		return &exitError{exitConflict, err}
-	}
-	result.filled, result.checkReason = tally, ""
-	if acceptMissing { // for the stores that were imported in place
-		return a.markMissingLayers(ctx, into, store, result)
 	}
 	return nil
 }

@@ -246,7 +246,7 @@ func (a *app) markMissingLayers(ctx context.Context, into *cluster.Restoration, 
 	each := func(l backup.Layer) error {
 		checked++
 		line.count("checking layers", checked, 0, formatDecimal)
-		if l.Wrong == nil || (restored.filled != nil && l.GetStore() == config.OwnStore) { // Those are in filled.
+		if l.Wrong == nil {
 			return nil
 		}
 		restored.missing = append(restored.missing, l)
@@ -257,7 +257,13 @@ func (a *app) markMissingLayers(ctx context.Context, into *cluster.Restoration, 
 		}
 		return mark()
 	}
-	err := s.Each(ctx, v, func(name string, store blobs.Store) error { return backup.Layers(ctx, v, store, name, each) },
+	check := func(name string, store blobs.Store) error {
+		if restored.filled != nil && name == config.OwnStore { // Filling the store has checked it.
+			return nil
+		}
+		return backup.Layers(ctx, v, store, name, each)
+	}
+	err := s.Each(ctx, v, check,
 		func(reason error) error { // only warn: pulls from this store fail until it returns or is declared lost
 			_, err := fmt.Fprintf(a.err, "warning: %v\n", reason)
 			return err
