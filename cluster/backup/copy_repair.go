@@ -71,7 +71,7 @@ func (c Copier) checkReplaceable(ctx context.Context, name string, copied []byte
 		return nil
 	}
 	return fileError(name, ErrAltered,
-		"the replica has other bytes under this name: find the damaged one with `pontoon backup verify latest`, and delete it")
+		"the second store has other bytes under this name: find the damaged one with `pontoon backup verify latest`, and delete it")
 }
 
 // isUnusable reports whether err means that repeating a read with the same keys cannot succeed.

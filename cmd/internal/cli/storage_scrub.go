@@ -66,7 +66,7 @@ func newStorageScrub(a *app) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return a.showScrubResult(cmd.Context(), status)
+			return errors.Join(a.showScrubResult(cmd.Context(), status), a.checkRegionsScrubbed(cmd.Context()))
 		},
 	}
 	cmd.Flags().BoolVar(&wait, "wait", false,
@@ -139,6 +139,17 @@ func (a *app) showScrubResult(ctx context.Context, s *adminv1.ScrubStatus) error
 	err = fmt.Errorf("damage remains in %s: push an image that contains a missing or corrupt layer again, to any repository",
 		verb.Count(s.GetDamagedLayers(), "layer"))
 	return &exitError{exitFailure, err}
+}
+
+// checkRegionsScrubbed returns an error if a region's store is unavailable, because a pass skips it.
+func (a *app) checkRegionsScrubbed(ctx context.Context) error {
+	res, _ := call(ctx, a, regionService, regionClient.ListRegions, &adminv1.ListRegionsRequest{}) // An older release lacks the call.
+	for _, s := range res.GetStores() {
+		if s.GetProblem() != "" {
+			return fmt.Errorf("the copies in region %s were not checked: %s", s.GetRegion(), s.GetProblem())
+		}
+	}
+	return nil
 }
 
 // writeScrubStatus prints the scrub's lines of `storage status`.
