@@ -27,7 +27,9 @@ import (
 func (b storedBlob) markLost(reason string) error {
 	ctx, cancel := b.detachedContext(cleanupTimeout)
 	defer cancel()
-	if err := b.checkMayBeLost(ctx); err != nil {
+	if err := b.checkMayBeLost(ctx); meta.NounOf(err) == metav1.Noun_NOUN_COPIES { // Another region repairs it.
+		return err
+	} else if err != nil {
 		b.Log.ErrorContext(ctx, "blob is missing from the store, and was not marked as lost because the store may be misconfigured: "+
 			"check the bucket, the root directory and its mount",
 			"why", reason, "digest", b.digest.String(), "key", b.row.GetKey(), "error", err)

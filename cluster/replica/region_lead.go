@@ -85,10 +85,10 @@ func (r *Regions) mark(ctx context.Context, region string, create bool) (err err
 	if other := found.marker; other.Cluster == want.Cluster && other != want && stores.Named(other.Region) != nil {
 		return fmt.Errorf("it is also the store of region %s: give each region its own bucket or directory", other.Region)
 	}
-	if meta.Accepts(stores.Named(region)) { // An emptied store must not be claimed while it has recorded copies.
-		err = owner.MarkIn(store.Objects, r.cfg.Log).Holds(ctx, want.Cluster)
-	} else {
+	if !meta.Accepts(stores.Named(region)) { // An emptied store must not be claimed while it has recorded copies.
 		err = r.cfg.Claim(ctx, region)
+	} else if err := owner.MarkIn(store.Objects, r.cfg.Log).Holds(ctx, want.Cluster); err != nil {
+		return fmt.Errorf("%w; after a restore, see `pontoon gc take-ownership --help`", err)
 	}
 	if err != nil || found.marker == want {
 		return err

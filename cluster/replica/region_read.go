@@ -133,6 +133,7 @@ func (s regionSource) Open(ctx context.Context, key string, offset, length int64
 		return nil, fmt.Errorf("open %s: %d bytes from %d are outside its %d", key, length, offset, l.Size)
 	}
 	copies := s.r.copiesIn(l.Layer, l.holders)
+	copies.verify = l.live
 	awaited := l.live && !l.isIn(s.r.cfg.Home)
 	if awaited {
 		s.r.remoteReads.Add(1)
@@ -156,6 +157,8 @@ type regionCopies struct {
 	r      *Regions
 	layer  paced.Layer
 	stores []RegionStore
+	// verify makes a read of the whole layer from another region check its digest. A download does that itself.
+	verify bool
 }
 
 // copiesIn returns the copies that are worth trying. Those that may be damaged come last.
@@ -169,10 +172,10 @@ func (r *Regions) copiesIn(l paced.Layer, stores []RegionStore) regionCopies {
 			last = append(last, s)
 		}
 	}
-	return regionCopies{r, l, slices.Concat(first, last)}
+	return regionCopies{r: r, layer: l, stores: slices.Concat(first, last)}
 }
 
-func (c regionCopies) rest() regionCopies { return regionCopies{c.r, c.layer, c.stores[1:]} }
+func (c regionCopies) rest() regionCopies { return regionCopies{c.r, c.layer, c.stores[1:], c.verify} }
 
 func (c regionCopies) startsAtHome() bool { return c.stores[0].Region == c.r.cfg.Home }
 
@@ -189,22 +192,28 @@ func (c regionCopies) open(ctx context.Context, offset, length int64) (io.ReadCl
 
 // openPrimary opens the first store. If another store can continue, the stream fails as soon as a probe of the first does.
 func (c regionCopies) openPrimary(ctx context.Context, offset, length int64) (io.ReadCloser, error) {
-	store := c.stores[0]
 	if c.startsAtHome() || len(c.stores) == 1 {
-		return store.Blobs.Open(ctx, c.layer.Key, offset, length)
+		return c.openFirst(ctx, offset, length)
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
-	stop := context.AfterFunc(c.r.watched[store.Region].last.Load().responding, func() { cancel(blobs.ErrUnavailable) })
+	stop := context.AfterFunc(c.r.watched[c.stores[0].Region].last.Load().responding, func() { cancel(blobs.ErrUnavailable) })
 	release := func() {
 		stop()
 		cancel(nil)
 	}
-	in, err := store.Blobs.Open(ctx, c.layer.Key, offset, length)
+	in, err := c.openFirst(ctx, offset, length)
 	if err != nil {
 		release()
 		return nil, err
 	}
 	return releasingStream{in, release}, nil
+}
+
+func (c regionCopies) openFirst(ctx context.Context, offset, length int64) (io.ReadCloser, error) {
+	if c.verify && !c.startsAtHome() {
+		return openVerified(ctx, c.stores[0].Blobs, c.layer, offset, length)
+	}
+	return c.stores[0].Blobs.Open(ctx, c.layer.Key, offset, length)
 }
 
 func (c regionCopies) openFallback(ctx context.Context, offset, length int64) (io.ReadCloser, error) {

@@ -111,6 +111,7 @@ func TestDamagedRegionalCopiesAreReplaced(t *testing.T) {
 		missing, wrong, gone := c.push(10), c.push(10), c.push(10)
 		c.addAll()
 		check(t, c.regions["us"].Delete(t.Context(), missing.Key))
+		c.damage(c.primary, missing) // the nearest other copy
 		check(t, c.pull("us1", missing, 0, missing.Size))
 		c.damage(c.regions["us"].testStore, wrong)
 		c.nodes["us1"].Suspect(t.Context(), wrong.Key)

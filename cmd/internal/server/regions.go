@@ -86,7 +86,8 @@ func (r *registry) configureRegionalPulls(c *oci.Config) {
 	c.Ledger = r.regions.HoldingTags(c.Ledger)
 	c.Elsewhere = func(ctx context.Context, key string, size int64) error {
 		if r.regions.Suspect(ctx, key) {
-			return errors.New("this copy is being checked, and is replaced if another region has the blob")
+			return meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_COPIES,
+				"this region's copy of the blob is damaged: retry the request, which then reads another copy")
 		}
 		return r.checkNotElsewhere(ctx, key, size)
 	}
