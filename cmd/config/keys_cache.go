@@ -22,7 +22,7 @@ func cacheKeys(c *Config) []key {
 			path: "cache.transit",
 			into: byteSize{&c.Cache.Transit, 0, 1 << 50},
 			def:  "16GiB",
-			doc: "Additional disk space for layers that a pull-through cache is fetching. " +
+			doc: "Additional disk space for layers that a pull-through cache or a regional store is fetching. " +
 				"With 0, clients wait until such a layer is in the object store.",
 		},
 		{

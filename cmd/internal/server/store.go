@@ -93,7 +93,7 @@ func openConfiguredStore(
 	if c.Storage.IsBucket() {
 		label = c.Storage.Driver
 	}
-	s, err = openDriver(ctx, c.Storage, "storage", storageMetrics{m, label}, existing, log)
+	s, err = openDriver(ctx, c.Storage, c.StorageSection(), storageMetrics{m, label}, existing, log)
 	if err == nil {
 		err = s.openLegacy(ctx, c, m)
 	}
