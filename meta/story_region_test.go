@@ -25,6 +25,17 @@ var regionCommands = map[string]func(*metav1.Command, args){
 	},
 }
 
+// setSaveRegions reads the stores of an upload from in=. The second store has the same progress as the first.
+func (a args) setSaveRegions(s *metav1.SaveUpload) {
+	ids := a.storeIDs("in")
+	if len(ids) > 0 {
+		s.RegionStore = ids[0]
+	}
+	if len(ids) > 1 {
+		s.Second = &metav1.Upload{RegionStore: ids[1], Offset: s.GetOffset(), MultipartKey: s.GetMultipartKey(), MultipartId: "second", Parts: s.GetParts()}
+	}
+}
+
 func (a args) storeIDs(k string) (ids []uint64) {
 	for _, name := range a.list(k) {
 		id, err := strconv.ParseUint(name, 10, 64)

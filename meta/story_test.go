@@ -476,6 +476,7 @@ var storyCommands = map[string]func(*metav1.Command, args){
 			s.Parts = append(s.Parts, &metav1.Part{Number: int32(n), Size: int64(z), Etag: "t" + number})
 		}
 		s.Pieces = a.pieces("pieces")
+		a.setSaveRegions(s)
 		c.Kind = &metav1.Command_SaveUpload{SaveUpload: s}
 	},
 	"commit": func(c *metav1.Command, a args) {
