@@ -679,6 +679,9 @@ func TestSpilledPartsNeedNoSecondCallSlot(t *testing.T) {
 		t.Fatal(err)
 	}
 	finish(t, s, l, w, data)
+	if _, object, err := blobs.ParseKey(l.Progress.MultipartKey); err != nil || object != 0 {
+		t.Errorf("the key %s depends on spills, so it would differ between regions", l.Progress.MultipartKey)
+	}
 	s.TakeBack(lent)
 	checkPoolIdle(t, s)
 }
