@@ -52,14 +52,15 @@ func (d *demo) regionSteps(before, after *Image) []step {
 			func(ctx context.Context) error { return d.pushWithRetry(ctx, "after", after) }},
 		{say("pulled and verified both images in the other regions: nothing was lost with %s"),
 			func(ctx context.Context) error { return pullBoth(ctx, d.others(lost)...) }},
-		{say("declared the store lost, as `pontoon region declare-lost %s` does; a new store has been filled"),
-			func(ctx context.Context) error { return d.refill(ctx, lost) }},
+		{say("created an empty store, and declared the old one lost, as `pontoon region declare-lost %s` does"),
+			func(ctx context.Context) error { return d.replaceStore(ctx, lost) }},
 		{say("restarted the node in %s, and pulled both images there"), func(ctx context.Context) error {
 			if _, err := d.restart(ctx, lost); err != nil {
 				return err
 			}
 			return pullBoth(ctx, lost)
 		}},
+		{say("the store in %s has been refilled: every region has all layers again"), d.waitFilled},
 	}
 }
 
@@ -91,30 +92,26 @@ func (d *demo) addRegions(ctx context.Context) error {
 	if err != nil {
 		return errors.Join(last, err)
 	}
-	return d.waitFilled(ctx, d.nodes...)
+	return d.waitFilled(ctx)
 }
 
-func (d *demo) refill(ctx context.Context, lost *node) error {
-	other := d.others(lost)[0]
-	client, err := d.cfg.RegionClient(ctx, other.dir)
+func (d *demo) replaceStore(ctx context.Context, lost *node) error {
+	client, err := d.cfg.RegionClient(ctx, d.others(lost)[0].dir)
 	if err != nil {
 		return err
 	}
 	if _, err := client.DeclareRegionLost(ctx, &adminv1.DeclareRegionLostRequest{Region: lost.region}); err != nil {
 		return err
 	}
-	if err := os.MkdirAll(d.regionalStore(lost.region), 0o700); err != nil {
-		return err
-	}
-	return d.waitFilled(ctx, other)
+	return os.MkdirAll(d.regionalStore(lost.region), 0o700)
 }
 
 // waitFilled waits until the nodes can use all stores, and the stores have all layers.
-func (d *demo) waitFilled(ctx context.Context, nodes ...*node) error {
+func (d *demo) waitFilled(ctx context.Context) error {
 	incomplete := func(s *adminv1.RegionStore) bool {
 		return s.GetState() != "filled" || s.GetProblem() != "" || s.GetPendingLayers() > 0
 	}
-	for _, n := range nodes {
+	for _, n := range d.nodes {
 		client, err := d.cfg.RegionClient(ctx, n.dir)
 		if err != nil {
 			return err

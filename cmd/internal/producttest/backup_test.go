@@ -18,7 +18,6 @@ const archiveTime = 3 * time.Second
 
 func backupExecutors(executors executorTable) {
 	var snapshot string // the last one of the running cluster
-	restores := 0
 	executors["backup"] = func(ctx context.Context, c *call) (_ []string, err error) {
 		snapshot, err = c.site.Backup(ctx)
 		return nil, err
@@ -36,8 +35,8 @@ func backupExecutors(executors executorTable) {
 		}
 		snapshot = ""
 		time.Sleep(archiveTime)
-		restores++
-		if restores > 2 { // a snapshot records only one predecessor, which need not own the store. Probes still find missing layers.
+		c.restores++
+		if c.restores > 2 { // a snapshot records only one predecessor, which need not own the store. Probes still find missing layers.
 			return nil, c.site.Restore(ctx, name, "--accept-missing")
 		}
 		return nil, c.site.Restore(ctx, name)

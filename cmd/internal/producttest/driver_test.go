@@ -47,6 +47,7 @@ type driver struct {
 	model     *model.World
 	executors executorTable
 	started   time.Time
+	restores  int               // from a backup
 	scanning  bool              // the main site has a scanner
 	used      [model.Sites]bool // the sites to probe
 	logins    [model.Sites]map[string]*login

@@ -203,8 +203,11 @@ func (r Regions) storeLoss() *adminv1.Loss {
 // ownBackups is true if the backups are in one location instead of every store.
 func (r Regions) AddLosses(p *adminv1.Protection, members []*adminv1.Member, ownBackups bool) {
 	store := r.storeLoss()
-	region := cmp.Or(regionLoss(members, true), &adminv1.Loss{Detail: "all nodes are in one region", Advice: "run nodes in three regions"})
-	if region.GetSurvivable() {
+	region := regionLoss(members, true)
+	if region == nil {
+		region = &adminv1.Loss{Detail: "all nodes are in one region", Advice: "run nodes in three regions"}
+		store = asLoss(lossOfRegionalStore, store, "the registry stops until the store of its nodes is replaced")
+	} else if region.GetSurvivable() {
 		region = store
 	}
 	recovery := "the other regions continue"

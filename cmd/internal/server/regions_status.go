@@ -3,6 +3,7 @@ package server
 import (
 	"cmp"
 	"context"
+	"errors"
 	"time"
 
 	"github.com/pontoon-registry/pontoon/api/metrics"
@@ -65,7 +66,12 @@ func (r *registry) PrepareRegion(ctx context.Context, region string) (*metav1.Co
 	if r.regions == nil {
 		return nil, meta.Refuse(metav1.Kind_KIND_CONFLICT, metav1.Noun_NOUN_STORE, "this node has no regions setting")
 	}
-	return r.regions.Prepare(ctx, region)
+	command, err := r.regions.Prepare(ctx, region)
+	if _, classified := errors.AsType[*meta.Error](err); err == nil || classified {
+		return command, err
+	}
+	// The operator can fix these errors, and the admin API would report them as internal.
+	return nil, meta.Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_STORE, "%v; see `pontoon doctor`", err)
 }
 
 // NodesLackingRegions implements admin.Regions.
