@@ -34,7 +34,7 @@ func newRegionalDirectories(t *testing.T, extra string) *regionalDirectories {
 		n.Start()
 		n.WaitForOutput("not added", "region", "list")
 	}
-	c.Nodes[0].AddRegions()
+	c.Nodes[0].MustCLI("region", "add", "region0", "region1", "region2", "--wait", "100s")
 	for _, n := range c.Nodes {
 		n.WaitReady()
 	}
@@ -151,11 +151,11 @@ func TestBackupsAndTheAuditLogSurviveTheFirstRegion(t *testing.T) {
 	survivor.WaitForOutput("before-regions", "audit")
 	survivor.WaitForOutput("during-outage", "audit")
 
-	expectFailure(t, survivor, "belongs to cluster", "region", "add", "region1")
+	expectFailure(t, survivor, "take-ownership", "region", "add", "region1")
 	_, err := survivor.TakeOwnership()
 	harness.Must(t, err)
 	survivor.MustCLI("cluster", "resume", "--yes")
-	survivor.AddRegions()
+	survivor.MustCLI("region", "add", "region0", "region1", "region2", "--wait", "100s")
 	if c.fileOf(0, layer) == "" {
 		t.Error("the lost store was not refilled")
 	}

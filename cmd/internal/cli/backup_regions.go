@@ -50,7 +50,8 @@ func (a *app) restoreFromRegions(
 	result.missing = nil
 	if tally.MissingCount > 0 && !acceptMissing {
 		err := fmt.Errorf("the restore did not finish, because %d layers are in none of the available stores. List the stores of all "+
-			"surviving regions under regions, or use --accept-missing to mark the layers as lost:%s", tally.MissingCount, tally.missingList())
+			"surviving regions under regions, or use --accept-missing to mark the layers as lost:%s",
+			tally.MissingCount, tally.missingList())
 		return &exitError{exitConflict, err}
 	}
 	return nil
