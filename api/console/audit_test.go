@@ -112,7 +112,7 @@ func TestAnUnfinishedAuditSearchCanBeContinued(t *testing.T) {
 	if strings.Contains(first.text(), "No matching records") {
 		t.Error("an unfinished search claims that nothing matches")
 	}
-	d.click(first, "Continue search").has("shop/old", "an older file is damaged")
+	d.click(first, "Continue search").has("shop/old", "may be incomplete")
 }
 
 func TestAuditLogFilters(t *testing.T) {

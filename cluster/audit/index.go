@@ -36,7 +36,8 @@ func projectTerm(repository string) term {
 
 // termsOf returns the hashes of the terms that every record has that matches a valid request.
 func termsOf(q *adminv1.SearchAuditRequest) (hashes []uint64) {
-	for _, t := range []term{userTerm(q.GetUser()), projectTerm(q.GetRepository()), {"action", q.GetAction()}, {"outcome", q.GetOutcome()}} {
+	terms := []term{userTerm(q.GetUser()), projectTerm(q.GetRepository()), {"action", q.GetAction()}, {"outcome", q.GetOutcome()}}
+	for _, t := range terms {
 		if t.value != "" && t.value != policy.Everything {
 			hashes = append(hashes, t.hash())
 		}
