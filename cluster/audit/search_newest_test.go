@@ -104,7 +104,7 @@ func TestProgressIsNotReportedJustBeforeTheFirstResults(t *testing.T) {
 	withFixture(t, func(f *fixture) {
 		trail, r, found := f.open("solo"), pull(""), 0
 		r.Timestamp = timestamppb.New(time.Now().Add(-time.Hour))
-		for range workPerReport / workPerFile {
+		for range 2 * workPerReport / workPerFile {
 			f.seal(trail, firstMessageRecords, func(int) *Record { return r })
 		}
 		check(trail.Search(f.Context(), &query{NewestFirst: true}, func(res *adminv1.SearchAuditResponse) error {
