@@ -82,6 +82,8 @@ tags:
     description: 'ProxyService manages pull-through caches: patterns of repositories that fetch missing content from another registry.'
   - name: QuotaService
     description: QuotaService manages project quotas.
+  - name: RegionService
+    description: RegionService manages the stores of a cluster that has one in each region. Any node accepts the calls.
   - name: RemoteService
     description: RemoteService manages connections to other registries. Admins of ** manage remotes called NAME, and admins of PROJECT/** manage remotes called PROJECT/NAME.
   - name: RenameService
@@ -612,7 +614,7 @@ paths:
       operationId: AuditService_SearchAudit
       tags: [AuditService]
       summary: SearchAudit
-      description: 'SearchAudit streams the matching records, oldest first. Each change appears only once. Permission: `review` on the affected repositories. The response is a stream, which needs a Connect or gRPC client.'
+      description: 'SearchAudit streams the matching records, oldest first by default. Each change appears only once. Permission: `review` on the affected repositories. The response is a stream, which needs a Connect or gRPC client.'
       requestBody:
         required: true
         content:
@@ -2433,6 +2435,94 @@ paths:
           content:
             application/json:
               schema: {$ref: '#/components/schemas/connect.Error'}
+  /pontoon.admin.v1.RegionService/AddRegions:
+    post:
+      operationId: RegionService_AddRegions
+      tags: [RegionService]
+      summary: AddRegions
+      description: 'AddRegions starts to use and fill configured stores, or cancels their removal. The first call must include the region whose store has the layers. After an error, the earlier regions remain added. Permission: `administer` on all repositories.'
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: {$ref: '#/components/schemas/pontoon.admin.v1.AddRegionsRequest'}
+      responses:
+        "200":
+          description: Success
+          content:
+            application/json:
+              schema: {$ref: '#/components/schemas/pontoon.admin.v1.AddRegionsResponse'}
+        default:
+          description: Error
+          content:
+            application/json:
+              schema: {$ref: '#/components/schemas/connect.Error'}
+  /pontoon.admin.v1.RegionService/DeclareRegionLost:
+    post:
+      operationId: RegionService_DeclareRegionLost
+      tags: [RegionService]
+      summary: DeclareRegionLost
+      description: 'DeclareRegionLost forgets all copies in a store. The store is refilled as soon as its location responds. Permission: `administer` on all repositories.'
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: {$ref: '#/components/schemas/pontoon.admin.v1.DeclareRegionLostRequest'}
+      responses:
+        "200":
+          description: Success
+          content:
+            application/json:
+              schema: {$ref: '#/components/schemas/pontoon.admin.v1.DeclareRegionLostResponse'}
+        default:
+          description: Error
+          content:
+            application/json:
+              schema: {$ref: '#/components/schemas/connect.Error'}
+  /pontoon.admin.v1.RegionService/ListRegions:
+    post:
+      operationId: RegionService_ListRegions
+      tags: [RegionService]
+      summary: ListRegions
+      description: 'ListRegions returns the cluster''s stores, and the stores that are only configured on the responding node. Permission: `review` on all repositories.'
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: {$ref: '#/components/schemas/pontoon.admin.v1.ListRegionsRequest'}
+      responses:
+        "200":
+          description: Success
+          content:
+            application/json:
+              schema: {$ref: '#/components/schemas/pontoon.admin.v1.ListRegionsResponse'}
+        default:
+          description: Error
+          content:
+            application/json:
+              schema: {$ref: '#/components/schemas/connect.Error'}
+  /pontoon.admin.v1.RegionService/RemoveRegion:
+    post:
+      operationId: RegionService_RemoveRegion
+      tags: [RegionService]
+      summary: RemoveRegion
+      description: 'RemoveRegion starts the removal of a store. The store is read until its layers have enough other copies, and is not emptied. Permission: `administer` on all repositories.'
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: {$ref: '#/components/schemas/pontoon.admin.v1.RemoveRegionRequest'}
+      responses:
+        "200":
+          description: Success
+          content:
+            application/json:
+              schema: {$ref: '#/components/schemas/pontoon.admin.v1.RemoveRegionResponse'}
+        default:
+          description: Error
+          content:
+            application/json:
+              schema: {$ref: '#/components/schemas/connect.Error'}
   /pontoon.admin.v1.RemoteService/AddRemote:
     post:
       operationId: RemoteService_AddRemote
@@ -3940,6 +4030,17 @@ components:
         time:
           type: string
           format: date-time
+    pontoon.admin.v1.AddRegionsRequest:
+      type: object
+      properties:
+        force:
+          type: boolean
+          description: Adds the stores even if running nodes lack their settings. A node without any regions setting stops being ready.
+        regions:
+          type: array
+          items: {type: string}
+    pontoon.admin.v1.AddRegionsResponse:
+      type: object
     pontoon.admin.v1.AddRemoteRequest:
       type: object
       properties:
@@ -4939,6 +5040,22 @@ components:
           type: string
     pontoon.admin.v1.DecideOldStoreResponse:
       type: object
+    pontoon.admin.v1.DeclareRegionLostRequest:
+      type: object
+      properties:
+        acceptLoss:
+          type: boolean
+          description: Required if the store has the only copy of a layer.
+        dryRun:
+          type: boolean
+          description: Changes nothing.
+        region:
+          type: string
+    pontoon.admin.v1.DeclareRegionLostResponse:
+      type: object
+      properties:
+        impact:
+          $ref: '#/components/schemas/pontoon.admin.v1.RegionImpact'
     pontoon.admin.v1.DeleteProjectRequest:
       type: object
       properties:
@@ -5792,6 +5909,9 @@ components:
           $ref: '#/components/schemas/pontoon.admin.v1.NodeStatus'
         protection:
           $ref: '#/components/schemas/pontoon.admin.v1.Protection'
+        regions:
+          allOf: [{$ref: '#/components/schemas/pontoon.admin.v1.ListRegionsResponse'}]
+          description: Absent unless regional stores are configured or added.
         scanAdvice:
           type: array
           description: The entries of advice that are about vulnerability scans.
@@ -6796,6 +6916,29 @@ components:
         projects:
           type: array
           items: {$ref: '#/components/schemas/pontoon.admin.v1.ProjectQuota'}
+    pontoon.admin.v1.ListRegionsRequest:
+      type: object
+    pontoon.admin.v1.ListRegionsResponse:
+      type: object
+      properties:
+        importedLayers:
+          type: string
+          format: int64
+          description: The layers that are imported in place. They are not copied until they are migrated.
+        moreSingleCopies:
+          type: boolean
+          description: True if there may be more such layers, because fewer than two usable stores are nearly complete.
+        singleCopyLayers:
+          type: string
+          format: int64
+          description: The layers that fewer than two usable stores have.
+        stores:
+          type: array
+          description: Ordered by region.
+          items: {$ref: '#/components/schemas/pontoon.admin.v1.RegionStore'}
+        twoCopies:
+          type: boolean
+          description: True if a push is acknowledged only when two regions have its layers.
     pontoon.admin.v1.ListRemotesRequest:
       type: object
       properties:
@@ -7185,7 +7328,7 @@ components:
           description: How the registry would be recovered, or why it could not be.
         kind:
           type: string
-          description: 'One of: node, region (the nodes of any one region, if the members are in several), disks (the data directories of all nodes), bucket (the primary store) and site (disks and bucket).'
+          description: 'One of: node, region (the nodes of any one region, if the members are in several), disks (the data directories of all nodes), bucket (the primary store) and site (disks and bucket). With regional stores, regional_store (any one of them) and whole_region (nodes and store) replace bucket, region and site.'
         survivable:
           type: boolean
           description: True only if this was verified, and no later problem is known.
@@ -8592,6 +8735,51 @@ components:
         tag:
           type: string
           description: The tag that attaches the manifest, if any.
+    pontoon.admin.v1.RegionImpact:
+      type: object
+      description: RegionImpact describes what depends on a region's store.
+      properties:
+        bytes:
+          type: string
+          format: int64
+        images:
+          type: array
+          description: At most 100 images that need these layers, as repository:tag or repository@digest.
+          items: {type: string}
+        layers:
+          type: string
+          format: int64
+          description: The layers that no other store has.
+        moreImages:
+          type: boolean
+        warnings:
+          type: array
+          items: {type: string}
+    pontoon.admin.v1.RegionStore:
+      type: object
+      description: RegionStore is the store of one region.
+      properties:
+        location:
+          type: string
+        nodes:
+          type: array
+          description: The names of the members in the region.
+          items: {type: string}
+        pendingBytes:
+          type: string
+          format: int64
+        pendingLayers:
+          type: string
+          format: int64
+          description: The layers that wait to be copied to the store. The figures grow during the first part of a fill.
+        problem:
+          type: string
+          description: Why the responding node cannot use the store.
+        region:
+          type: string
+        state:
+          type: string
+          description: 'One of: not added, filling, filled, draining (being removed) and lost.'
     pontoon.admin.v1.ReleaseImageRequest:
       type: object
       properties:
@@ -8880,6 +9068,22 @@ components:
           type: string
     pontoon.admin.v1.RemoveProxyResponse:
       type: object
+    pontoon.admin.v1.RemoveRegionRequest:
+      type: object
+      properties:
+        dryRun:
+          type: boolean
+          description: Changes nothing.
+        force:
+          type: boolean
+          description: Removes the store even if the region has members. Those that use the store stop being ready.
+        region:
+          type: string
+    pontoon.admin.v1.RemoveRegionResponse:
+      type: object
+      properties:
+        impact:
+          $ref: '#/components/schemas/pontoon.admin.v1.RegionImpact'
     pontoon.admin.v1.RemoveRemoteRequest:
       type: object
       properties:
@@ -9798,11 +10002,24 @@ components:
         digest:
           type: string
           description: A digest before or after the change. A prefix is sufficient.
+        fullPage:
+          type: boolean
+          description: If true, a page does not end early.
         ip:
           type: string
           description: An IP address or a CIDR range.
+        newestFirst:
+          type: boolean
+          description: If true, the newest record is sent first. Losses are then reported when the search reaches them.
         outcome:
           type: string
+        pageSize:
+          type: integer
+          format: int32
+          description: If page_size or page_token is set, the stream has one page, newest first. A page ends early, even without records, if the search takes long. Continue with the same filters until there is no next_page_token.
+        pageToken:
+          type: string
+          description: The next_page_token of the previous page. It is valid on every node.
         repository:
           type: string
           description: repository and tag are names, or patterns as in access rules.
@@ -9832,9 +10049,16 @@ components:
           type: array
           description: 'Reasons why the result may be incomplete: nodes that did not respond, and files that could not be read.'
           items: {type: string}
+        nextPageToken:
+          type: string
+          description: Set in the last message of a page if the search is not complete.
         records:
           type: array
           items: {$ref: '#/components/schemas/pontoon.audit.v1.Record'}
+        searchedSince:
+          type: string
+          format: date-time
+          description: 'The progress of a long search from the newest record: exactly the matches since this time have been sent.'
     pontoon.admin.v1.SearchImagesRequest:
       type: object
       properties:
