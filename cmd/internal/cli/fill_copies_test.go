@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/hex"
 	"errors"
+	"os"
 	"slices"
 
 	"github.com/pontoon-registry/pontoon/meta/kv"
@@ -12,28 +13,38 @@ import (
 // eventRange is the key range of events. A filled state has no events, as if they had expired.
 const eventRange = 0x21
 
-// multiply writes a new store from one that has the first image of each repository. It copies the rows of the last image for
-// all further images, which is ten times faster than applying their commands. The tables are laid out as after a restore. The
-// counters of repositories and projects include only the first images.
-func multiply(from *kv.Store, dir string, count int) error {
-	rows, err := rowsByRange(from)
+// rowCopies copies the rows of an image or a project, which is ten times faster than applying commands. A copy differs from the
+// original in its traits: byte strings such as names and digests, which have the same length in each copy.
+type rowCopies struct {
+	// original has the traits of the original. A row is copied if its key contains one of them, other than the first shared.
+	original [][]byte
+	shared   int
+	// copies has the concatenated traits of each copy.
+	copies [][]byte
+}
+
+func (c *rowCopies) add(traits [][]byte) { c.copies = append(c.copies, bytes.Join(traits, nil)) }
+
+// multiply replaces the store in dir with one that also has the copies. The tables are laid out as after a restore.
+func (c *rowCopies) multiply(dir string) error {
+	from, err := kv.Open(dir, kv.Options{})
 	if err != nil {
+		return err
+	}
+	rows, err := rowsByRange(from)
+	if err := errors.Join(err, from.Close(), os.RemoveAll(dir)); err != nil {
 		return err
 	}
 	to, err := kv.Open(dir, kv.Options{})
 	if err != nil {
 		return err
 	}
-	var copies [][]byte
-	for i := filledRepositories; i < count; i++ {
-		copies = append(copies, bytes.Join(traitsOf(i), nil))
-	}
-	filling, original := to.Fill(), traitsOf(filledRepositories-1)
+	filling, index := to.Fill(), c.index()
 	for _, all := range rows {
 		for _, r := range all { // only the original rows
-			if places := r.places(original); places != nil {
-				all = slices.Grow(all, len(copies))
-				for _, traits := range copies {
+			if places := r.places(index); places != nil {
+				all = slices.Grow(all, len(c.copies))
+				for _, traits := range c.copies {
 					all = append(all, r.with(traits, places))
 				}
 			}
@@ -46,6 +57,24 @@ func multiply(from *kv.Store, dir string, count int) error {
 		}
 	}
 	return errors.Join(filling.Close(), to.Close())
+}
+
+// traitPrefix is the start of a trait, which must identify it.
+type traitPrefix [8]byte
+
+type indexedTrait struct {
+	bytes  []byte
+	offset int // in the concatenated traits
+	shared bool
+}
+
+func (c *rowCopies) index() map[traitPrefix]indexedTrait {
+	index, offset := map[traitPrefix]indexedTrait{}, 0
+	for i, trait := range c.original {
+		index[traitPrefix(trait)] = indexedTrait{trait, offset, i < c.shared}
+		offset += len(trait)
+	}
+	return index
 }
 
 // filledRow is a key and its value, with the length of the key.
@@ -77,24 +106,22 @@ func traitsOf(i int) [][]byte {
 // traitPlace maps a range of bytes in a row to a range in the concatenated traits.
 type traitPlace struct{ row, traits, size int }
 
-// places locates the traits of an image in a row. It returns nil if the key does not belong to that image.
-func (r filledRow) places(traits [][]byte) (places []traitPlace) {
-	if !slices.ContainsFunc(traits[1:], func(trait []byte) bool { return bytes.Contains(r.bytes[:r.key], trait) }) {
-		return nil
-	}
-	offset := 0
-	for _, trait := range traits {
-		for at := range r.bytes {
-			if bytes.HasPrefix(r.bytes[at:], trait) {
-				places = append(places, traitPlace{at, offset, len(trait)})
-			}
+// places locates the traits in a row. It returns nil if the key does not belong to the original.
+func (r filledRow) places(index map[traitPrefix]indexedTrait) (places []traitPlace) {
+	belongs := false
+	for at := range len(r.bytes) - len(traitPrefix{}) + 1 {
+		if trait, found := index[traitPrefix(r.bytes[at:])]; found && bytes.HasPrefix(r.bytes[at:], trait.bytes) {
+			places = append(places, traitPlace{at, trait.offset, len(trait.bytes)})
+			belongs = belongs || (at < r.key && !trait.shared)
 		}
-		offset += len(trait)
+	}
+	if !belongs {
+		return nil
 	}
 	return places
 }
 
-// with returns a copy of the row for the image with the given traits.
+// with returns a copy of the row with the given traits.
 func (r filledRow) with(traits []byte, places []traitPlace) filledRow {
 	r.bytes = bytes.Clone(r.bytes)
 	for _, p := range places {

@@ -80,8 +80,8 @@ func pulledManifest(t *testing.T, url string) string {
 	return string(body)
 }
 
-// fillDirectory bootstraps the configured node, stops it, and adds images to its state. The log then ends before the state, as
-// it does right after a snapshot was installed. The next start repairs that.
+// fillDirectory fills the configured node with count images. The counters of repositories and projects include only the first
+// image of each repository.
 func fillDirectory(t *testing.T, file string, count int) {
 	t.Helper()
 	c, err := config.Load(file, config.ThisHost())
@@ -90,25 +90,42 @@ func fillDirectory(t *testing.T, file string, count int) {
 	}
 	bootstrapCluster(t, c.Config)
 	dir := filepath.Join(c.Cluster.DataDir, "state")
-	store, err := kv.Open(dir, kv.Options{})
-	if err != nil {
+	if err := editState(dir, func(f *filler) error { return f.fillOriginals(count) }); err != nil {
 		t.Fatal(err)
 	}
-	state, err := meta.Open(store)
-	if err != nil {
-		t.Fatal(errors.Join(err, store.Close()))
+	copies := rowCopies{original: traitsOf(filledRepositories - 1), shared: 1}
+	for i := filledRepositories; i < count; i++ {
+		copies.add(traitsOf(i))
 	}
-	filling := errors.Join(fillState(state, count), state.Close())
-	if filling == nil {
-		filling = multiply(store, dir+".new", count)
-	}
-	if err := errors.Join(filling, store.Close(), os.RemoveAll(dir), os.Rename(dir+".new", dir)); err != nil {
+	if err := copies.multiply(dir); err != nil {
 		t.Fatal(err)
 	}
 }
 
+// editState applies commands to the state of a stopped node. The log then ends before the state, as it does right after a
+// snapshot was installed. The next start repairs that.
+func editState(dir string, edit func(*filler) error) error {
+	store, err := kv.Open(dir, kv.Options{})
+	if err != nil {
+		return err
+	}
+	state, err := meta.Open(store)
+	if err != nil {
+		return errors.Join(err, store.Close())
+	}
+	v := state.View()
+	system, err := v.System()
+	f := &filler{state: state, store: config.OwnStore, epoch: system.GetEpoch(), clock: v.ClusterTime(), witness: state.Witness(),
+		lifetime: system.GetSettings().GetUploadLifetime(), index: v.Index()}
+	v.Close()
+	if err == nil {
+		err = edit(f)
+	}
+	return errors.Join(err, state.Close(), store.Close())
+}
+
 // bootstrapCluster runs a node, without leader jobs, until it has bootstrapped a cluster.
-func bootstrapCluster(t *testing.T, c *config.Config) {
+func bootstrapCluster(t testing.TB, c *config.Config) {
 	t.Helper()
 	if err := os.MkdirAll(c.Cluster.DataDir, 0o700); err != nil {
 		t.Fatal(err)
@@ -157,15 +174,9 @@ func waitForBootstrap(ctx context.Context, node *cluster.Node) error {
 	}
 }
 
-// fillState pushes the first image of each repository and the garbage, in batches as large as the committer's.
-func fillState(state *meta.State, count int) error {
+// fillOriginals pushes the first image of each repository and the garbage, in batches as large as the committer's.
+func (f *filler) fillOriginals(count int) (err error) {
 	const batchSize = 100 // blobs per batch: each is opened, committed and then referenced
-	v := state.View()
-	system, err := v.System()
-	f := filler{state: state, store: config.OwnStore, epoch: system.GetEpoch(), clock: v.ClusterTime(), witness: state.Witness(),
-		lifetime: system.GetSettings().GetUploadLifetime()}
-	f.index = v.Index()
-	v.Close()
 	for _, span := range [][2]int{{0, min(count, filledRepositories)}, {count, filledBlobs(count)}} {
 		for first := span[0]; first < span[1] && err == nil; first += batchSize {
 			err = f.fill(first, min(batchSize, span[1]-first), count)
@@ -182,7 +193,8 @@ type filler struct {
 	state        *meta.State
 	store, epoch string
 	clock        int64
-	lifetime     int64 // of an upload
+	lifetime     int64         // of an upload
+	age          time.Duration // of the commands
 	index        uint64
 	witness      *metav1.Witness
 }
@@ -221,7 +233,7 @@ func (f *filler) apply(commands []*metav1.Command) error {
 	for _, c := range commands {
 		c.Envelope = &metav1.Envelope{Actor: &metav1.Actor{Name: "system:fill", Method: "system"}}
 	}
-	data, err := proto.Marshal(&metav1.Entry{Format: 1, ClusterTime: f.clock, WallTime: time.Now().UnixNano(), Commands: commands})
+	data, err := proto.Marshal(&metav1.Entry{Format: 1, ClusterTime: f.clock, WallTime: time.Now().Add(-f.age).UnixNano(), Commands: commands})
 	if err != nil {
 		return err
 	}

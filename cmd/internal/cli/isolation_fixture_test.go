@@ -41,7 +41,7 @@ type tenant struct {
 
 // tenantRegistry is a complete node with a login, a console and a scanner.
 type tenantRegistry struct {
-	t             *testing.T
+	t             testing.TB
 	url, upstream string
 	methods       map[string]protoreflect.MethodDescriptor
 }
@@ -50,7 +50,12 @@ type tenantRegistry struct {
 const isolationScanner = `echo '{"scanner": {"name": "Own", "version": "1"}, "vulnerabilities": [{"id": "CVE-2024-3094",' \
 	'"package": "'$PONTOON_SCAN_DIGEST'", "version": "1", "fix_version": "2", "severity": "Low"}]}'`
 
-func newTenantRegistry(t *testing.T) *tenantRegistry {
+func newTenantRegistry(t testing.TB) *tenantRegistry {
+	t.Helper()
+	return newTenantRegistryWith(t, func(dir, config string) *testNode { return startNode(t, dir, config) })
+}
+
+func newTenantRegistryWith(t testing.TB, start func(dir, config string) *testNode) *tenantRegistry {
 	t.Helper()
 	// The other end of webhooks, remotes, mirrors and proxies: a registry without repositories.
 	upstream := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -66,7 +71,7 @@ func newTenantRegistry(t *testing.T) *tenantRegistry {
 	for name, content := range map[string]string{"users": users, "scanner": isolationScanner, "secret": strings.Repeat("s", 43)} {
 		g.must(os.WriteFile(filepath.Join(dir, name), []byte(content), 0o600))
 	}
-	g.url = startNode(t, dir, fmt.Sprintf(`version: 0.1
+	g.url = start(dir, fmt.Sprintf(`version: 0.1
 log: {accesslog: {disabled: true}}
 http: {addr: '127.0.0.1:0', debug: {addr: none}}
 cluster: {datadir: %[1]s/data, secretfile: %[1]s/secret}
@@ -104,7 +109,7 @@ protect:
   - {name: spanning-protection, repositories: ["shop/**", "bank/vault-*"], tags: ["stable"], delete: ["user:operator1"]}
 `
 
-func (node *testNode) withTenantRules(t *testing.T, dir string) *testNode {
+func (node *testNode) withTenantRules(t testing.TB, dir string) *testNode {
 	t.Helper()
 	path := filepath.Join(dir, "access.yml")
 	if err := os.WriteFile(path, []byte(tenantRules), 0o600); err != nil {
@@ -150,11 +155,9 @@ func (reg *tenantRegistry) v2(user, method, path, body string) {
 // error code, if any.
 func (reg *tenantRegistry) call(user, method, request string) (response, code string) {
 	reg.t.Helper()
-	m, contentType := reg.methods[method], "application/json"
-	if request = strings.ReplaceAll(cmp.Or(request, "{}"), "'", `"`); m.IsStreamingServer() {
-		request, contentType = string(binary.BigEndian.AppendUint32([]byte{0}, uint32(len(request))))+request, "application/connect+json"
-	}
-	status, body := reg.send(http.DefaultClient, user, http.MethodPost, fmt.Sprintf("/%s/%s", m.Parent().FullName(), method), contentType, request)
+	m := reg.methods[method]
+	path, contentType, request := reg.encodeCall(method, request)
+	status, body := reg.send(http.DefaultClient, user, http.MethodPost, path, contentType, request)
 	last := body
 	for response = body; m.IsStreamingServer() && status == http.StatusOK && body != ""; {
 		end := 5 + binary.BigEndian.Uint32([]byte(body[1:5]))
@@ -167,6 +170,15 @@ func (reg *tenantRegistry) call(user, method, request string) (response, code st
 	}
 	reg.must(json.Unmarshal([]byte(last), &failure))
 	return response, cmp.Or(failure.Code, failure.Error.Code)
+}
+
+func (reg *tenantRegistry) encodeCall(method, request string) (path, contentType, body string) {
+	m := reg.methods[method]
+	path, body = fmt.Sprintf("/%s/%s", m.Parent().FullName(), method), strings.ReplaceAll(cmp.Or(request, "{}"), "'", `"`)
+	if m.IsStreamingServer() {
+		return path, "application/connect+json", string(binary.BigEndian.AppendUint32([]byte{0}, uint32(len(body)))) + body
+	}
+	return path, "application/json", body
 }
 
 // do makes a call that must succeed.

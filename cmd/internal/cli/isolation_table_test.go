@@ -14,7 +14,7 @@ type isolationCall struct {
 }
 
 // isolationCalls returns the tables below by name, each preceded by the calls that the files in testdata/isolation add to it.
-func isolationCalls(t *testing.T) map[string][]isolationCall {
+func isolationCalls(t testing.TB) map[string][]isolationCall {
 	tables := map[string][]isolationCall{
 		"auditorReads": auditorReads, "adminReads": adminReads, "adminChanges": adminChanges, "ownChanges": ownChanges, "deniedCalls": deniedCalls,
 	}

@@ -71,13 +71,7 @@ func (iso isolation) checkTablesAreComplete(tables map[string][]isolationCall) {
 			iso.t.Errorf("the admin method %s needs a call in a file in testdata/isolation", method)
 		}
 	}
-	pages, err := console.New(console.Config{Operators: http.NotFoundHandler(), Logins: &auth.Authenticator{}, OnPanic: func(*http.Request, any) {}})
-	iso.must(err)
-	mux, missing := http.NewServeMux(), map[string]bool{}
-	for _, route := range pages.Routes() {
-		mux.Handle(route, pages)
-		missing[route] = true
-	}
+	mux, missing := iso.consoleRoutes()
 	for _, page := range isolationPages {
 		method, path, _ := strings.Cut(page.request, " ")
 		_, route := mux.Handler(httptest.NewRequestWithContext(iso.t.Context(), method, path, nil))
@@ -86,6 +80,18 @@ func (iso isolation) checkTablesAreComplete(tables map[string][]isolationCall) {
 	for route := range missing {
 		iso.t.Errorf("the console page %s is missing from isolation_table_test.go", route)
 	}
+}
+
+// consoleRoutes returns the set of the console's routes, and a mux that finds the route of a request.
+func (reg *tenantRegistry) consoleRoutes() (*http.ServeMux, map[string]bool) {
+	pages, err := console.New(console.Config{Operators: http.NotFoundHandler(), Logins: &auth.Authenticator{}, OnPanic: func(*http.Request, any) {}})
+	reg.must(err)
+	mux, routes := http.NewServeMux(), map[string]bool{}
+	for _, route := range pages.Routes() {
+		mux.Handle(route, pages)
+		routes[route] = true
+	}
+	return mux, routes
 }
 
 // rename lets the cluster's admin create a repository and move it to the other project.

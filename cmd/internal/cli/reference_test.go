@@ -73,7 +73,7 @@ func codeCell(text string) string {
 	return tableCell("`" + text + "`")
 }
 
-func readYAML(t *testing.T, path string, into any) {
+func readYAML(t testing.TB, path string, into any) {
 	t.Helper()
 	text, err := os.ReadFile(path)
 	if err == nil {

@@ -69,7 +69,7 @@ func (s *bucketServer) rotate(secret string) {
 }
 
 // waitFor waits until a condition is true.
-func waitFor(t *testing.T, description string, condition func() bool) {
+func waitFor(t testing.TB, description string, condition func() bool) {
 	t.Helper()
 	tick := time.NewTicker(20 * time.Millisecond)
 	defer tick.Stop()

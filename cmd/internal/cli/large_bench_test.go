@@ -1,0 +1,262 @@
+package cli
+
+import (
+	"cmp"
+	"encoding/base64"
+	"encoding/json"
+	goflag "flag"
+	"fmt"
+	"io"
+	"maps"
+	"net/http"
+	"net/http/cookiejar"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"runtime/debug"
+	"slices"
+	"strconv"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"golang.org/x/crypto/bcrypt"
+
+	"github.com/pontoon-registry/pontoon/api/auth"
+	"github.com/pontoon-registry/pontoon/cmd/config"
+)
+
+var (
+	largeSizes    = goflag.String("large.projects", "100 1000", "sizes of BenchmarkLargeRegistry, in projects")
+	largePrepared = goflag.String("large.prepared", "", "folder in which BenchmarkLargeRegistry keeps its generated data")
+	largeOnly     = goflag.String("large.only", "", "regular expression that selects the rows of BenchmarkLargeRegistry")
+)
+
+const (
+	// largeTarget is the longest acceptable median time of a request, and largeRounds the number of its samples.
+	largeTarget, largeRounds = 300 * time.Millisecond, 3
+	// firstResults is the part of a stream or download that is timed, in bytes.
+	firstResults = 16 << 10
+	// preparedLifetime limits the reuse of generated data, because a node repeats scans that are a day old.
+	preparedLifetime = 20 * time.Hour
+)
+
+// BenchmarkLargeRegistry times every console page, every listing of the admin API and logins on a complete node, as a
+// registry-wide admin and as the admin of shop (make bench-large). It fails if a request misses largeTarget, or if a page or
+// listing has no successful request. A row is marked if its CPU time has grown faster than its response since the previous size.
+func BenchmarkLargeRegistry(b *testing.B) {
+	var previous map[string]largeSample
+	for size := range strings.FieldsSeq(*largeSizes) {
+		projects, err := strconv.Atoi(size)
+		if err != nil || projects < 2 {
+			b.Fatalf("-large.projects: got %q, expected a number above 1", size)
+		}
+		b.Run(size, func(b *testing.B) {
+			l := startLargeRegistry(b, projects)
+			l.previous, previous = previous, l.samples
+			fmt.Printf("%8s %8s %8s\n", "wall ms", "CPU ms", "bytes")
+			l.timeRequests()
+			l.timeLogins()
+		})
+	}
+}
+
+type largeRegistry struct {
+	*tenantRegistry
+	shop              *tenant
+	previous, samples map[string]largeSample
+}
+
+type largeSample struct {
+	// cpu is that of the process, so it includes the client and the node's background jobs.
+	wall, cpu time.Duration
+	bytes     int
+}
+
+func startLargeRegistry(b *testing.B, projects int) *largeRegistry {
+	l := &largeRegistry{shop: &tenant{project: "shop", marker: "till", admin: shopAdmin, extra: "library/base"}, samples: map[string]largeSample{}}
+	l.tenantRegistry = newTenantRegistryWith(b, func(dir, settings string) *testNode {
+		settings += "projects: {personal: true}\ngc: {schedule: never}\n"
+		logPhase(b, "prepare the data", func() { prepareLargeData(b, dir, settings, projects) })
+		return startNode(b, dir, settings)
+	})
+	logPhase(b, "build the package index and the security overview", func() {
+		l.await("SearchPackages", "{'project':'shop','unlisted':true,'pageSize':1}", `"indexing"`)
+		l.await("GetSecurityOverview", "{'pageSize':1}", `"incomplete"`)
+	})
+	logPhase(b, "add the users and the settings of shop", func() {
+		hash, err := bcrypt.GenerateFromPassword([]byte(tenantPassword), bcrypt.MinCost)
+		l.must(err)
+		var users []byte
+		for i := range projects * largeUsers {
+			users = fmt.Appendf(users, "%s:%s\n", largeUser(i), hash)
+		}
+		l.do(clusterAdmin, "ImportUsers", "{'htpasswd':'"+base64.StdEncoding.EncodeToString(users)+"'}")
+		l.fill(l.shop)
+		l.do(clusterAdmin, "SetQuota", "{'project':'shop','quota':{'tags':100000}}")
+		isolation{tenantRegistry: l.tenantRegistry}.rename("shop/old", "shop/arrived")
+	})
+	return l
+}
+
+// prepareLargeData creates the node's data directory, or copies that of an earlier run.
+func prepareLargeData(b *testing.B, dir, settings string, projects int) {
+	must := (&largeGenerator{b: b}).must
+	copyAll := func(from, to string) { must(exec.CommandContext(b.Context(), "cp", "-a", from, to).Run()) }
+	data, kept := filepath.Join(dir, "data"), filepath.Join(*largePrepared, fmt.Sprint("projects-", projects))
+	if info, err := os.Stat(kept); *largePrepared != "" && err == nil && time.Since(info.ModTime()) < preparedLifetime {
+		copyAll(kept, data)
+		return
+	}
+	file := filepath.Join(dir, "fill.yml")
+	must(os.WriteFile(file, []byte(settings), 0o600))
+	c, err := config.Load(file, config.ThisHost())
+	must(err)
+	generateLargeRegistry(b, c.Config, projects)
+	debug.FreeOSMemory()
+	if *largePrepared != "" {
+		must(cmp.Or(os.MkdirAll(*largePrepared, 0o700), os.RemoveAll(kept), os.RemoveAll(kept+".new")))
+		copyAll(data, kept+".new")
+		must(os.Rename(kept+".new", kept))
+	}
+}
+
+// await repeats a call until its response lacks a text.
+func (l *largeRegistry) await(method, request, text string) {
+	tick := time.NewTicker(time.Second)
+	defer tick.Stop()
+	for end := time.Now().Add(time.Hour); strings.Contains(l.do(clusterAdmin, method, request), text); <-tick.C {
+		if time.Now().After(end) {
+			l.t.Fatalf("%s still reports %s after an hour", method, text)
+		}
+	}
+}
+
+func timeOf(t testing.TB, do func()) (wall, cpu time.Duration) {
+	used := func() time.Duration {
+		var usage syscall.Rusage
+		if err := syscall.Getrusage(syscall.RUSAGE_SELF, &usage); err != nil {
+			t.Fatal(err)
+		}
+		return time.Duration(usage.Utime.Nano() + usage.Stime.Nano())
+	}
+	began, before := time.Now(), used()
+	do()
+	return time.Since(began), used() - before
+}
+
+func logPhase(t testing.TB, name string, do func()) {
+	wall, cpu := timeOf(t, do)
+	fmt.Printf("%s: %.0f s, with %.0f s of CPU\n", name, wall.Seconds(), cpu.Seconds())
+}
+
+// measure prints the medians of a request, and reports whether it succeeded. Rejections are timed too.
+func (l *largeRegistry) measure(name string, request func(round int) (status, bytes int)) bool {
+	if !regexp.MustCompile(*largeOnly).MatchString(name) {
+		return true
+	}
+	var walls, cpus [largeRounds]time.Duration
+	var status, bytes int
+	for i := range largeRounds {
+		walls[i], cpus[i] = timeOf(l.t, func() { status, bytes = request(i) })
+	}
+	slices.Sort(walls[:])
+	slices.Sort(cpus[:])
+	s, notes := largeSample{walls[largeRounds/2], cpus[largeRounds/2], bytes}, ""
+	l.samples[name] = s
+	if status >= http.StatusBadRequest {
+		notes = fmt.Sprintf(" (status %d)", status)
+	}
+	if p, known := l.previous[name]; known && s.cpu > largeTarget/10 {
+		growth := float64(s.cpu) / float64(p.cpu)
+		if growth > 3*float64(1+s.bytes)/float64(1+p.bytes) {
+			notes += fmt.Sprintf(" GROWS %.0f times", growth)
+		}
+	}
+	if s.wall > largeTarget || status >= http.StatusInternalServerError {
+		notes += " FAILS"
+		l.t.Fail()
+	}
+	fmt.Printf("%8.1f %8.1f %8d %s%s\n", s.wall.Seconds()*1000, s.cpu.Seconds()*1000, s.bytes, name, notes)
+	return status < http.StatusBadRequest
+}
+
+var largeVisitors = []struct{ role, user string }{{"admin", clusterAdmin}, {"member", shopAdmin}}
+
+func (l *largeRegistry) timeRequests() {
+	var tokens struct{ Tokens []struct{ ID string } }
+	l.must(json.Unmarshal([]byte(l.do(shopAdmin, "ListTokens", "")), &tokens))
+	requests, missing := l.requests()
+	for _, v := range largeVisitors {
+		browser := l.logIn(v.user)
+		for _, request := range slices.Sorted(maps.Keys(requests)) {
+			expanded := strings.ReplaceAll(l.expand(l.shop, request), "$token", tokens.Tokens[0].ID)
+			isJob := v.user == clusterAdmin && slices.Contains(wholeRegistryJobs, request)
+			if isJob || l.measure(v.role+" "+request, func(int) (int, int) { return l.fetch(browser, v.user, expanded) }) {
+				delete(missing, requests[request])
+			}
+		}
+	}
+	if len(missing) > 0 {
+		l.t.Errorf("add a successful request to largeRequests for %q", slices.Sorted(maps.Keys(missing)))
+	}
+}
+
+// fetch sends a request in the syntax of largeRequests. It abandons a stream or download after its first results.
+func (l *largeRegistry) fetch(browser *http.Client, user, request string) (status, bytes int) {
+	method, path, contentType, body, isStream := http.MethodGet, request, "", "", false
+	if name, message, isCall := strings.Cut(request, " "); isCall {
+		method, isStream = http.MethodPost, l.methods[name].IsStreamingServer()
+		path, contentType, body = l.encodeCall(name, message)
+	}
+	req, err := http.NewRequestWithContext(l.t.Context(), method, l.url+path, strings.NewReader(body))
+	l.must(err)
+	req.Header.Set("Content-Type", contentType)
+	if !strings.HasPrefix(path, "/ui/") {
+		req.SetBasicAuth(user, tenantPassword)
+	}
+	res, err := browser.Do(req)
+	l.must(err)
+	defer func() { _ = res.Body.Close() }()
+	var from io.Reader = res.Body
+	if isStream || res.Header.Get("Content-Disposition") != "" {
+		from = io.LimitReader(from, firstResults)
+	}
+	content, err := io.ReadAll(from)
+	l.must(err)
+	if isStream && strings.Contains(string(content), `{"error":{`) { // a stream always has the status 200
+		return http.StatusBadRequest, len(content)
+	}
+	return res.StatusCode, len(content)
+}
+
+// logIn returns a client with a console session. The client follows no redirects.
+func (l *largeRegistry) logIn(user string) *http.Client {
+	jar, err := cookiejar.New(nil)
+	l.must(err)
+	browser := &http.Client{Jar: jar, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
+	status, body := l.send(browser, anonymousUser, http.MethodPost, "/ui/login", "application/x-www-form-urlencoded", "password="+tenantPassword+"&user="+user)
+	if status != http.StatusSeeOther {
+		l.t.Fatalf("login of %s: %d %s", user, status, body)
+	}
+	return browser
+}
+
+func (l *largeRegistry) timeLogins() {
+	logins := func(name string, user func(n int) string) {
+		l.measure(name+" console login", func(round int) (int, int) {
+			l.logIn(user(round))
+			l.do(user(round), "GetProject", "{'project':'"+user(round)+"'}") // the login has created the personal project
+			return http.StatusOK, 0
+		})
+		if !l.measure(name+" registry login", func(round int) (int, int) { return l.fetch(http.DefaultClient, user(largeRounds+round), auth.TokenPath) }) {
+			l.t.Errorf("the registry login of the %s failed", name)
+		}
+	}
+	for _, v := range largeVisitors {
+		logins(v.role, func(int) string { return v.user })
+	}
+	logins("new user", largeUser)
+}
