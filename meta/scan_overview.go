@@ -99,7 +99,7 @@ func (b Browser) pullableRepositories(scope Scope) (names []string) {
 }
 
 func (o *Overview) countImages(counters []int32) {
-	byWeight := map[uint64][]rankedImage{} // there are far fewer weights to sort than images
+	byWeight := map[uint64]*[]rankedImage{} // there are far fewer weights to sort than images
 	projects := map[string]*OverviewTotals{}
 	for i, r := range o.repositories {
 		name := ProjectOf(r.name)
@@ -111,20 +111,29 @@ func (o *Overview) countImages(counters []int32) {
 			}
 			counts := o.selected(m)
 			project.add(m, &counts)
-			o.Totals.add(m, &counts)
-			if counts != (SeverityCounts{}) {
-				weight := counts.weight()
-				byWeight[weight] = append(byWeight[weight], rankedImage{int32(i), int32(j)})
-				m.countVariants(counters)
+			weight := counts.weight()
+			if weight == 0 {
+				continue
 			}
+			project.Vulnerable++
+			images := byWeight[weight]
+			if images == nil {
+				images = new([]rankedImage)
+				byWeight[weight] = images
+			}
+			*images = append(*images, rankedImage{int32(i), int32(j)})
+			m.countVariants(counters)
 		}
 		if project.Images > 0 {
 			projects[name] = project
 		}
 	}
+	for _, project := range projects {
+		o.Totals.addProject(project)
+	}
 	o.images = make([]rankedImage, 0, o.Totals.Vulnerable)
 	for _, weight := range slices.Backward(slices.Sorted(maps.Keys(byWeight))) {
-		o.images = append(o.images, byWeight[weight]...)
+		o.images = append(o.images, *byWeight[weight]...)
 	}
 	o.Projects = slices.SortedFunc(maps.Values(projects), func(a, b *OverviewTotals) int {
 		for i := severityCount - 1; i >= 0; i-- {
@@ -160,10 +169,16 @@ func (t *OverviewTotals) add(m *manifestSummary, counts *SeverityCounts) {
 	if m.state != summaryScanned {
 		t.Unscanned++
 	}
-	if *counts != (SeverityCounts{}) {
-		t.Vulnerable++
-	}
 	for i, n := range counts {
+		t.Findings[i] += n
+	}
+}
+
+func (t *OverviewTotals) addProject(project *OverviewTotals) {
+	t.Images += project.Images
+	t.Vulnerable += project.Vulnerable
+	t.Unscanned += project.Unscanned
+	for i, n := range project.Findings {
 		t.Findings[i] += n
 	}
 }

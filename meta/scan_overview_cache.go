@@ -22,6 +22,8 @@ type overviewCache struct {
 	// contents has the writes to the manifests and pulls of repositories, and results those to the scan results of digests.
 	contents [cacheSlots]atomic.Uint64
 	results  [1 << 16]atomic.Uint64
+	// lastResult is the highest index in results.
+	lastResult atomic.Uint64
 
 	mu           sync.Mutex // guards the fields below
 	repositories map[string]*repositorySummary
@@ -93,6 +95,7 @@ func (c *overviewCache) invalidate(writes []write, index uint64) {
 			fallthrough
 		case rangeReport: // written by every command that changes a vulnerability
 			c.results[digestPrefixOf(Digest(rest)).slot()].Store(index)
+			c.lastResult.Store(index)
 		}
 	}
 }
@@ -132,8 +135,14 @@ func (s summarizer) repository(name string) *repositorySummary {
 		old = &repositorySummary{incomplete: true}
 	}
 	isOutdated := func(m manifestSummary) bool { return s.results[m.digest.slot()].Load() > old.index }
-	if !old.incomplete && s.contents[slotOf(name)].Load() <= old.index && !slices.ContainsFunc(old.manifests, isOutdated) {
+	hasSameManifests := !old.incomplete && s.contents[slotOf(name)].Load() <= old.index
+	if hasSameManifests && s.lastResult.Load() <= old.index {
 		return old
+	}
+	if hasSameManifests && !slices.ContainsFunc(old.manifests, isOutdated) {
+		next.manifests = old.manifests // with the newer index, the next call need not check each manifest
+		s.repositories[name] = next
+		return next
 	}
 	if s.spent() {
 		return &repositorySummary{name: name, incomplete: true}

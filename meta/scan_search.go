@@ -14,6 +14,12 @@ const (
 	// directLookups is the number of manifests whose search terms are looked up one by one. That is enough for a common
 	// term or a small scope. The search then reads the terms of all reports in sequence, which is far cheaper per report.
 	directLookups = 500
+	// smallScope is the number of manifests up to which the search looks up all terms, so that the search of a project does not
+	// depend on the size of the registry.
+	smallScope = 5000
+	// firstPageReports is the number of reports that the first page reads in sequence before it may end as unfinished. Later pages
+	// read all reports, because that step cannot be resumed.
+	firstPageReports = 150_000
 	// stepsPerCandidate is the number of manifests that are read in sequence for each report that may match, before the
 	// repositories of these reports are looked up. Such a lookup costs about ten steps.
 	stepsPerCandidate = 2
@@ -37,8 +43,8 @@ type ImageQuery struct {
 	Fixable     bool
 	PulledSince int64
 
-	// lookups and steps override directLookups and the steps for all candidates in tests.
-	lookups, steps int
+	// lookups, steps and reports override the number of direct lookups, the steps for all candidates and firstPageReports in tests.
+	lookups, steps, reports int
 }
 
 // FoundImage is a single-platform image in a repository.
@@ -111,11 +117,24 @@ func (b Browser) Images(q ImageQuery, now int64) (Page[FoundImage], error) {
 		s.walk(after, -1, func(string, Digest) bool { return true })
 		return s.page.Page, b.v.err
 	}
-	after = s.walk(after, cmp.Or(q.lookups, directLookups), s.hasTerms)
+	after = s.walk(after, cmp.Or(q.lookups, s.lookupLimit()), s.hasTerms)
 	if after != nil {
 		s.searchCandidates(after)
 	}
 	return s.page.Page, b.v.err
+}
+
+// lookupLimit returns the number of manifests whose search terms are looked up one by one, or -1 for all.
+func (s *imageSearch) lookupLimit() int {
+	var manifests int64
+	s.scanPullable(rangeRepository, s.query.Scope, nil, func(repository string, _, _ []byte) (skip, more bool) {
+		manifests += s.v.repository(repository).GetManifests()
+		return false, manifests <= smallScope
+	})
+	if manifests <= smallScope {
+		return -1
+	}
+	return directLookups
 }
 
 func (s *imageSearch) scannersOf(repository string) []string {
@@ -153,15 +172,22 @@ func (s *imageSearch) hasTerms(repository string, d Digest) bool {
 
 // searchCandidates reads the search terms of all reports, and then examines the manifests after a key that may match.
 func (s *imageSearch) searchCandidates(after []byte) {
-	candidates := map[Digest][]string{}
+	candidates, budget, spent := map[Digest][]string{}, cmp.Or(s.query.reports, firstPageReports), false
 	s.v.scan(prefixKey(nil, rangeSearchTerms), nil, func(k, terms []byte) bool {
 		if s.filter.mayMatch(terms) {
 			d, rest := cutDigest(k[1:])
 			scanner, _ := cutName(rest)
 			candidates[d] = append(candidates[d], scanner)
 		}
-		return true
+		budget--
+		spent = budget < 0 && s.query.Token == "" && s.query.Spent()
+		return !spent
 	})
+	if spent {
+		repository, d := cutName(after)
+		s.page.Next, s.page.Unfinished = repository+"@"+Digest(d).String(), len(s.page.Items) < s.query.Size
+		return
+	}
 	// A report by the scanner of another project must not affect the page token.
 	isCandidate := func(repository string, d Digest) bool {
 		return slices.ContainsFunc(candidates[d], func(scanner string) bool { return slices.Contains(s.scannersOf(repository), scanner) })

@@ -24,7 +24,8 @@ func inPackage(id, name, severity string) *metav1.Finding {
 func (c *admissionFixture) search(user string, q ImageQuery) string {
 	c.Helper()
 	var results []string
-	for _, limits := range [][4]int{{0, 0, 100, 0}, {1, 0, 100, 0}, {1, 1, 100, 0}, {1, 0, 1, 0}, {1, 1, 1, 0}, {1, 0, 100, 1}} {
+	for _, limits := range [][5]int{{0, 0, 100, 0}, {1, 0, 100, 0}, {1, 1, 100, 0}, {1, 0, 1, 0}, {1, 1, 1, 0}, {1, 0, 100, 1}, {1, 0, 100, 1, 1}} {
+		q.reports = limits[4]
 		q.lookups, q.steps, q.Size, q.Spent = limits[0], limits[1], limits[2], func() bool { return limits[3] == 1 }
 		var found []string
 		for more := true; more; more = q.Token != "" {

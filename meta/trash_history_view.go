@@ -118,7 +118,10 @@ func (h History) Lives(prefix string, after Life, n int) (lives []Life, err erro
 	low := append(prefixKey(nil, rangeHistory), prefix...)
 	for high := prefixEnd(low); len(lives) < n; lives = append(lives, after) {
 		if after != (Life{}) {
-			low = prefixEnd(after.key(rangeHistory, ""))
+			low = []byte(max(string(low), string(prefixEnd(after.key(rangeHistory, "")))))
+		}
+		if string(low) >= string(high) {
+			break
 		}
 		key := h.v.first(low, high)
 		if key == nil {

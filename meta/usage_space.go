@@ -3,7 +3,6 @@ package meta
 import (
 	"cmp"
 	"slices"
-	"strings"
 
 	"github.com/pontoon-registry/pontoon/meta/policy"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
@@ -48,7 +47,7 @@ type Measurement struct {
 }
 
 // Measure returns the rows, largest first, and the total of the selection. It makes one pass over the blobs of the
-// pattern's project and their references from live manifests and the trash. Memory use grows with the repositories and
+// selected projects and their references from live manifests and the trash. Memory use grows with the repositories and
 // the trash and, for ByTag, with the selected manifests. The error is KIND_TOO_LARGE if tags share too many manifests.
 func (m Measurement) Measure(v *View) (rows []Space, total Space, err error) {
 	if m.By != ByProject && m.By != ByRepository && m.By != ByTag {
@@ -64,15 +63,18 @@ func (m Measurement) Measure(v *View) (rows []Space, total Space, err error) {
 	if s.rights, err = v.Access().Rights(m.Who); err != nil {
 		return nil, total, err
 	}
+	s.visible = v.Browse(s.rights).Prefixes(policy.Pull, Scope{})
+	s.selection = v.Browse(s.rights).Prefixes(policy.Pull, Scope{Pattern: m.Repositories})
 	if m.Image != "" {
 		s.measureImage()
 		return nil, s.total.Space, cmp.Or(v.err, s.err)
 	}
-	begin, _, _ := strings.Cut(m.Repositories, "*")
-	v.scan(append(prefixKey(nil, rangeRepository), begin...), nil, func(k, _ []byte) bool {
-		s.liveScope(k[1 : len(k)-1]) // a repository without blobs also gets a row
-		return s.step()
-	})
+	for _, begin := range s.selection {
+		v.scan(append(prefixKey(nil, rangeRepository), begin...), nil, func(k, _ []byte) bool {
+			s.liveScope(k[1 : len(k)-1]) // a repository without blobs also gets a row
+			return s.step()
+		})
+	}
 	s.measureBlobs()
 	for _, b := range s.buckets {
 		for _, b.Name = range b.names {
@@ -92,6 +94,8 @@ type measurer struct {
 	throttledScan
 	v      *View
 	rights policy.Rights
+	// visible covers the repositories that the caller may see, and selection those of them that match the pattern.
+	visible, selection NamePrefixes
 	// scopes is keyed by repository name and, for the trash, by Life. A value is nil if the caller may not see it.
 	scopes  map[string]*spaceScope
 	buckets []*bucket
@@ -208,24 +212,61 @@ func (s *measurer) trashScope(name []byte) *spaceScope {
 	return scope
 }
 
-// measureBlobs measures each blob that the selection may need. It reads only the project's blobs if the usage meters list
-// them.
-func (s *measurer) measureBlobs() {
-	v, wanted := s.v, prefixKey(nil, rangeBlob)
-	if s.Repositories != policy.Everything && v.system.GetVersion() >= versionOfHistory && len(v.system.GetUnmetered()) == 0 {
-		wanted = nameKey(nil, rangeShare, ProjectOf(s.Repositories))
+// maxMergedProjects is the number of projects above which a measurement reads all blobs instead of the projects' own lists.
+const maxMergedProjects = 64
+
+// blobLists returns the prefixes of the key ranges whose digests include each blob that the selection may need.
+func (s *measurer) blobLists() (lists [][]byte) {
+	all := [][]byte{prefixKey(nil, rangeBlob)}
+	if s.v.system.GetVersion() < versionOfHistory || len(s.v.system.GetUnmetered()) > 0 {
+		return all
 	}
+	patterns := []string{s.Repositories}
+	if s.Repositories == policy.Everything {
+		patterns = s.rights.Reach(policy.Pull)
+	}
+	if len(patterns) > maxMergedProjects || slices.Contains(patterns, policy.Everything) {
+		return all
+	}
+	for _, pattern := range patterns {
+		lists = append(lists, nameKey(nil, rangeShare, ProjectOf(pattern)))
+	}
+	return lists
+}
+
+// measureBlobs measures each blob of blobLists once, in the order of the digests.
+func (s *measurer) measureBlobs() {
 	blobs, references, holds := s.open(rangeBlob), s.open(rangeReference), s.open(rangeHold)
-	defer blobs.close()
-	defer references.close()
-	defer holds.close()
+	prefixes := s.blobLists()
+	lists := make([]*cursor, len(prefixes))
+	for i, prefix := range prefixes {
+		lists[i] = newCursor(s.v, prefix, prefixEnd(prefix))
+	}
+	defer func() {
+		for _, c := range append(lists, blobs, references, holds) {
+			c.close()
+		}
+	}()
 	row := &metav1.Blob{}
-	v.scan(wanted, nil, func(k, _ []byte) bool {
-		if d := Digest(k[len(wanted):]); blobs.advanceToPrefix(digestKey(nil, rangeBlob, d)) && v.decode(k, blobs.it.Value(), row) {
+	for d := nextDigest(lists, prefixes, ""); d != "" && s.v.err == nil && s.step(); d = nextDigest(lists, prefixes, d) {
+		if key := digestKey(nil, rangeBlob, d); blobs.advanceToPrefix(key) && s.v.decode(key, blobs.it.Value(), row) {
 			s.measureBlob(d, row.GetSize(), references, holds)
 		}
-		return s.step()
-	})
+	}
+}
+
+// nextDigest moves the lists past their previous result, and returns their lowest digest, or "" at the end.
+func nextDigest(lists []*cursor, prefixes [][]byte, previous Digest) (lowest Digest) {
+	for i, c := range lists {
+		if c.ok && Digest(c.it.Key()[len(prefixes[i]):]) == previous {
+			c.next()
+		}
+		if c.ok {
+			d := Digest(c.it.Key()[len(prefixes[i]):])
+			lowest = min(cmp.Or(lowest, d), d)
+		}
+	}
+	return lowest
 }
 
 func (s *measurer) open(r byte) *cursor {
@@ -255,11 +296,20 @@ func (s *measurer) measureBlob(d Digest, size int64, references, holds *cursor) 
 // inside and outside the selection, and whether one of the linking manifests is claimed.
 func (s *measurer) collectBuckets(c *cursor, r byte, d Digest, scopeOf func(name []byte) *spaceScope) (inside, outside, claimed bool) {
 	s.round++
-	for prefix := digestKey(nil, r, d); c.advanceToPrefix(prefix) && s.step(); c.next() {
+	for prefix := digestKey(nil, r, d); c.advanceToPrefix(prefix) && s.step(); {
 		rest := c.it.Key()[len(prefix):]
 		end := max(slices.Index(rest, 0), 0)
+		wanted := s.visible
+		if outside { // a base layer may have a link from every image, and further links outside the selection change nothing
+			wanted = s.selection
+		}
+		if next := wanted.From(string(rest[:end])); next != string(rest[:end]) {
+			c.advanceTo(slices.Concat(prefix, []byte(next)))
+			continue
+		}
 		scope := scopeOf(rest[:end])
 		if scope == nil || (r == rangeReference && !s.v.isBlobReference(rest, d)) {
+			c.next()
 			continue
 		}
 		within, beside := scope.selected, !scope.selected
@@ -271,6 +321,7 @@ func (s *measurer) collectBuckets(c *cursor, r byte, d Digest, scopeOf func(name
 		claimed = claimed || scope.claimed[Digest(rest[end+1:])]
 		s.touch(scope.whole)
 		s.touch(scope.reached[Digest(rest[end+1:])])
+		c.next()
 	}
 	return inside, outside, claimed
 }

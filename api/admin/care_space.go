@@ -64,7 +64,7 @@ func (c careService) MeasureSpace(
 	if err != nil {
 		return err
 	}
-	throttle, lastHeartbeat := c.throttle(ctx), time.Now()
+	throttle, lastHeartbeat := c.throttleIfLong(ctx), time.Now()
 	m := meta.Measurement{Repositories: string(in), By: cmp.Or(meta.Grain(req.GetBy()), in.defaultGrain()), Rest: func() error {
 		if time.Since(lastHeartbeat) < measureHeartbeat {
 			return throttle()

@@ -44,6 +44,20 @@ func (l Lifecycle) throttle(ctx context.Context) func() error {
 	return l.Rest(ctx)
 }
 
+// unthrottledTime is the time for which a read runs at full speed. Throttling would turn it into seconds.
+const unthrottledTime = 250 * time.Millisecond
+
+// throttleIfLong is like throttle, for a read that a user waits for. It starts to throttle after unthrottledTime.
+func (l Lifecycle) throttleIfLong(ctx context.Context) func() error {
+	began, throttle := time.Now(), l.throttle(ctx)
+	return func() error {
+		if time.Since(began) < unthrottledTime {
+			return context.Cause(ctx)
+		}
+		return throttle()
+	}
+}
+
 func (h historyService) ListHistory(ctx context.Context, req *adminv1.ListHistoryRequest) (*adminv1.ListHistoryResponse, error) {
 	n, err := pageSize(req.GetPageSize())
 	if err := cmp.Or(err, meta.ParseRepository(req.GetRepository()), meta.ParseTag(req.GetTag())); err != nil {
@@ -206,7 +220,10 @@ func (h historyService) eachLifeAfter(ctx context.Context, pattern string, after
 	for more := true; more && err == nil; {
 		var lives []meta.Life
 		err = viewAsCaller(ctx, h.ledger, in.name(), func(v callerView) (err error) {
-			lives, err = v.History().Lives(in.prefix(), after, defaultPageSize)
+			for _, prefix := range v.Browse(v.rights).Prefixes(methodOf(ctx).verb, meta.Scope{Pattern: pattern}) {
+				found, readErr := v.History().Lives(prefix, after, defaultPageSize-len(lives))
+				lives, err = append(lives, found...), cmp.Or(err, readErr)
+			}
 			more = len(lives) == defaultPageSize
 			if more {
 				after = lives[len(lives)-1]

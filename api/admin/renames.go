@@ -43,7 +43,7 @@ func (s renameService) RenameRepository(
 		if err != nil || !req.GetDryRun() {
 			return err
 		}
-		out.Preview, err = renamePreview{v, from, to, s.throttle(ctx)}.build(known, complete)
+		out.Preview, err = renamePreview{v, from, to, s.throttleIfLong(ctx)}.build(known, complete)
 		if s.hasTokenServer {
 			out.Preview.Warnings = append(out.Preview.Warnings,
 				"clients of the token server (auth.token) can no longer pull the old name, unless it grants both names in one token")

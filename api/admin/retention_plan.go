@@ -71,7 +71,7 @@ func (r retentionService) PlanRetention(
 		return err
 	}
 	view := func(fn func(callerView) error) error { return viewAsCaller(ctx, r.ledger, string(in), fn) }
-	return newPlanCall(req, in, r.throttle(ctx)).run(view, to.Send)
+	return newPlanCall(req, in, r.throttleIfLong(ctx)).run(view, to.Send)
 }
 
 func newPlanCall(req *adminv1.PlanRetentionRequest, in repoPattern, throttle func() error) *planCall {

@@ -32,7 +32,7 @@ func newServices(c Config) []service {
 		serve(adminv1connect.NewDenialServiceHandler)(denialService{c.Ledger, c.Denials}),
 		serve(adminv1connect.NewDescriptionServiceHandler)(descriptionService{c.Ledger}),
 		serve(adminv1connect.NewDoctorServiceHandler)(cmp.Or[Doctor](c.Doctor, adminv1connect.UnimplementedDoctorServiceHandler{})),
-		serve(adminv1connect.NewFeedServiceHandler)(newFeedService(c, history.throttle)),
+		serve(adminv1connect.NewFeedServiceHandler)(newFeedService(c, history.throttleIfLong)),
 		serve(adminv1connect.NewHistoryServiceHandler)(history),
 		serve(adminv1connect.NewJoinTokenServiceHandler)(joinTokenService{c.Ledger, c.NewJoinToken}),
 		serve(adminv1connect.NewLockServiceHandler)(&lockService{c.Ledger}),

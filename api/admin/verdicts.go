@@ -38,6 +38,9 @@ func (s verdictService) ListVerdicts(ctx context.Context, req *adminv1.ListVerdi
 	var at meta.TagCursor
 	at.Repository, at.Tag, _ = strings.Cut(req.GetPageToken(), ":")
 	out, now, throttle := &adminv1.ListVerdictsResponse{}, time.Now().UnixNano(), s.throttle(ctx)
+	if req.GetPageToken() == "" {
+		throttle = s.throttleIfLong(ctx)
+	}
 	return out, viewAsCaller(ctx, s.ledger, in.name(), func(v callerView) error {
 		include := func(name string) bool { return in.covers(name) && v.rights.Allows(policy.Pull, name) }
 		each := func(repository string, tag meta.TagItem) error {
@@ -52,9 +55,16 @@ func (s verdictService) ListVerdicts(ctx context.Context, req *adminv1.ListVerdi
 			}
 			return cmp.Or(err, throttle())
 		}
-		done, err := v.WalkTags(&at, in.prefix(), include, n, each)
+		prefixes := v.Browse(v.rights).Prefixes(policy.Pull, meta.Scope{Pattern: string(in)})
+		walk := func(n int) (done bool, err error) {
+			if next := prefixes.From(at.Repository); next != at.Repository {
+				at = meta.TagCursor{Repository: next}
+			}
+			return v.WalkTags(&at, in.prefix(), include, n, each)
+		}
+		done, err := walk(n)
 		for !done && err == nil && !include(at.Repository) { // a page token must not reveal a hidden repository
-			done, err = v.WalkTags(&at, in.prefix(), include, 1, each)
+			done, err = walk(1)
 		}
 		if !done {
 			out.NextPageToken = at.Repository + ":" + at.Tag

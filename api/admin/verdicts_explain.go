@@ -45,7 +45,7 @@ func (s verdictService) ExplainVerdict(ctx context.Context, req *adminv1.Explain
 		now:         time.Now().UnixNano(),
 		minSeverity: minSeverity,
 		described:   advisories{},
-		throttle:    s.throttle(ctx),
+		throttle:    s.throttleIfLong(ctx),
 	}
 	tag := req.GetTag()
 	if tag == "" && !strings.Contains(req.GetReference(), ":") {

@@ -14,6 +14,8 @@ const (
 	storagePath = home + "storage"
 	// untaggedSuffix ends the name of the row for a repository's untagged images.
 	untaggedSuffix = " (untagged)"
+	// maxMeasuredUnasked is the number of manifests up to which the page measures all projects without being asked to.
+	maxMeasuredUnasked = 5000
 )
 
 // measurement is the result of `pontoon du`, with one page of its rows.
@@ -37,6 +39,10 @@ func (c *Console) storage(v *visit, _ place) (*page, error) {
 			Name: "by", Key: "space.by", Kind: selectField, Choices: []string{"", "project", "repository", "tag"}, ChoiceKey: "space.by.",
 		},
 	)}}
+	if sizes := c.projectSizes(v); sizes != nil {
+		p.Body = append(p.Body, note(info, tr("space.counted")), sizes)
+		return p, nil
+	}
 	m, err := c.measureSpace(v, in)
 	if err != nil { // keep the filters, and the section for auditors, who may not measure
 		p.Body = append(p.Body, v.problem(err))
@@ -51,6 +57,32 @@ func (c *Console) storage(v *visit, _ place) (*page, error) {
 		p.Body = append(p.Body, c.keptSpace(v))
 	}
 	return p, nil
+}
+
+// projectSizes lists the largest projects from their usage counters, because a measurement reads every layer. It returns nil if the
+// visitor has asked for a measurement, or if there is little to measure.
+func (c *Console) projectSizes(v *visit) element {
+	if query := v.r.URL.Query(); query.Has("repositories") || query.Has("by") {
+		return nil
+	}
+	req := &adminv1.ListProjectsRequest{Order: adminv1.Order_ORDER_MOST_USED, PageSize: listRows}
+	res, _ := invoke(v, c.api.Browse.ListProjects, req) // after an error, the page measures
+	t := &table{Key: "space.title", Columns: []column{
+		{Key: "space.by.project"}, {Key: "look.size", Number: true}, {Key: "look.held", Number: true, Wide: true},
+	}}
+	var manifests int64
+	for _, p := range res.GetProjects() {
+		manifests += p.GetManifests()
+		size, trash := byteSize(p.GetBytes()), element(nil)
+		if quota := p.GetQuota(); quota != nil {
+			size, trash = byteSize(quota.GetUsed()), byteSize(quota.GetHeld())
+		}
+		t.add("", []element{spaceLink(meta.ByProject, p.GetName()), size, trash})
+	}
+	if manifests <= maxMeasuredUnasked && res.GetNextPageToken() == "" {
+		return nil
+	}
+	return t
 }
 
 func (c *Console) measureSpace(v *visit, in scope) (m measurement, err error) {

@@ -21,3 +21,15 @@ func TestStoragePagesThroughOnlyTheVisitorsRepositories(t *testing.T) {
 	last.lacks("shop/app:t49", "Next")
 	d.get(storagePath + "?repositories=bank/app").has("may not pull")
 }
+
+func TestStorageOfManyProjectsIsMeasuredOnlyOnRequest(t *testing.T) {
+	d := newActionFixture(t)
+	for i := range listRows + 1 {
+		d.plain(fmt.Sprintf("crew%02d/app", i), "a", "v1")
+	}
+	counted := d.logIn("root").get(storagePath)
+	counted.has("These are the largest projects")
+	counted.lacks("Freed if deleted")
+	d.click(counted, "crew00").has("Freed if deleted")
+	d.get(storagePath + "?repositories=&by=").has("Freed if deleted")
+}
