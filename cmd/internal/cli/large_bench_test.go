@@ -70,21 +70,32 @@ type largeRegistry struct {
 }
 
 type largeSample struct {
-	// cpu is that of the process, so it includes the client and the node's background jobs.
+	// wall is the median. cpu is the minimum, because it includes the client and the node's background jobs.
 	wall, cpu time.Duration
 	bytes     int
 }
 
 func startLargeRegistry(b *testing.B, projects int) *largeRegistry {
 	l := &largeRegistry{shop: &tenant{project: "shop", marker: "till", admin: shopAdmin, extra: "library/base"}, samples: map[string]largeSample{}}
+	var auditDir string
 	l.tenantRegistry = newTenantRegistryWith(b, func(dir, settings string) *testNode {
 		settings += "projects: {personal: true}\ngc: {schedule: never}\n"
 		logPhase(b, "prepare the data", func() { prepareLargeData(b, dir, settings, projects) })
+		auditDir = largeAuditDir(b, filepath.Join(dir, "data"))
 		return startNode(b, dir, settings)
 	})
-	logPhase(b, "build the package index and the security overview", func() {
-		l.await("SearchPackages", "{'project':'shop','unlisted':true,'pageSize':1}", `"indexing"`)
-		l.await("GetSecurityOverview", "{'pageSize':1}", `"incomplete"`)
+	logPhase(b, "build the indexes and the security overview", func() {
+		l.await("the package index", func() bool {
+			return !strings.Contains(l.do(clusterAdmin, "SearchPackages", "{'name':'absent'}"), `"indexing"`)
+		})
+		l.await("the security overview", func() bool {
+			return !strings.Contains(l.do(clusterAdmin, "GetSecurityOverview", "{'pageSize':1}"), `"incomplete"`)
+		})
+		l.await("the index of the audit log", func() bool {
+			segments, _ := filepath.Glob(filepath.Join(auditDir, "*.gz")) // the patterns are valid
+			indexes, _ := filepath.Glob(filepath.Join(auditDir, "index", "*.index"))
+			return len(segments) > 0 && len(indexes) >= len(segments)
+		})
 	})
 	logPhase(b, "add the users and the settings of shop", func() {
 		hash, err := bcrypt.GenerateFromPassword([]byte(tenantPassword), bcrypt.MinCost)
@@ -115,6 +126,7 @@ func prepareLargeData(b *testing.B, dir, settings string, projects int) {
 	c, err := config.Load(file, config.ThisHost())
 	must(err)
 	generateLargeRegistry(b, c.Config, projects)
+	generateLargeAuditLog(b, largeAuditDir(b, data), projects)
 	debug.FreeOSMemory()
 	if *largePrepared != "" {
 		must(cmp.Or(os.MkdirAll(*largePrepared, 0o700), os.RemoveAll(kept), os.RemoveAll(kept+".new")))
@@ -123,13 +135,12 @@ func prepareLargeData(b *testing.B, dir, settings string, projects int) {
 	}
 }
 
-// await repeats a call until its response lacks a text.
-func (l *largeRegistry) await(method, request, text string) {
+func (l *largeRegistry) await(name string, isComplete func() bool) {
 	tick := time.NewTicker(time.Second)
 	defer tick.Stop()
-	for end := time.Now().Add(time.Hour); strings.Contains(l.do(clusterAdmin, method, request), text); <-tick.C {
+	for end := time.Now().Add(time.Hour); !isComplete(); <-tick.C {
 		if time.Now().After(end) {
-			l.t.Fatalf("%s still reports %s after an hour", method, text)
+			l.t.Fatalf("%s is incomplete after an hour", name)
 		}
 	}
 }
@@ -152,7 +163,7 @@ func logPhase(t testing.TB, name string, do func()) {
 	fmt.Printf("%s: %.0f s, with %.0f s of CPU\n", name, wall.Seconds(), cpu.Seconds())
 }
 
-// measure prints the medians of a request, and reports whether it succeeded. Rejections are timed too.
+// measure prints the times of a request, and reports whether it succeeded. Rejections are timed too.
 func (l *largeRegistry) measure(name string, request func(round int) (status, bytes int)) bool {
 	if !regexp.MustCompile(*largeOnly).MatchString(name) {
 		return true
@@ -164,7 +175,7 @@ func (l *largeRegistry) measure(name string, request func(round int) (status, by
 	}
 	slices.Sort(walls[:])
 	slices.Sort(cpus[:])
-	s, notes := largeSample{walls[largeRounds/2], cpus[largeRounds/2], bytes}, ""
+	s, notes := largeSample{walls[largeRounds/2], cpus[0], bytes}, ""
 	l.samples[name] = s
 	if status >= http.StatusBadRequest {
 		notes = fmt.Sprintf(" (status %d)", status)
@@ -175,7 +186,8 @@ func (l *largeRegistry) measure(name string, request func(round int) (status, by
 			notes += fmt.Sprintf(" GROWS %.0f times", growth)
 		}
 	}
-	if s.wall > largeTarget || status >= http.StatusInternalServerError {
+	isSlow := s.wall > largeTarget && !exportName.MatchString(name)
+	if isSlow || status >= http.StatusInternalServerError {
 		notes += " FAILS"
 		l.t.Fail()
 	}
@@ -251,7 +263,9 @@ func (l *largeRegistry) timeLogins() {
 			l.do(user(round), "GetProject", "{'project':'"+user(round)+"'}") // the login has created the personal project
 			return http.StatusOK, 0
 		})
-		if !l.measure(name+" registry login", func(round int) (int, int) { return l.fetch(http.DefaultClient, user(largeRounds+round), auth.TokenPath) }) {
+		if !l.measure(name+" registry login", func(round int) (int, int) {
+			return l.fetch(http.DefaultClient, user(largeRounds+round), auth.TokenPath)
+		}) {
 			l.t.Errorf("the registry login of the %s failed", name)
 		}
 	}

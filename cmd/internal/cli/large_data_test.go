@@ -152,8 +152,10 @@ func (g *largeGenerator) setAge(age time.Duration) {
 func (g *largeGenerator) configure(i int, p largeProject) {
 	g.add(`create_project {project: %q description: "The services of crew %d"}`, p.name, i)
 	for j := range largeUsers {
+		user := largeUser(i*largeUsers + j)
 		role := []string{"admin", "maintainer", "developer", "developer", "viewer"}[j%5]
-		g.add(`set_project_member {project: %q subject: "user:%s" role: %q}`, p.name, largeUser(i*largeUsers+j), role)
+		g.add(`set_project_member {project: %q subject: "user:%s" role: %q}`, p.name, user, role)
+		g.add(`issue_secret {subject: "user:%s" secret {sha256: %q description: "laptop"}}`, user, packedDigest([]byte(user))[1:])
 	}
 	g.add(`set_project_robot {project: %q robot {name: "ci" role: "developer"}}`, p.name)
 	g.add(`set_quota {project: %q quota {tags: 100000}}`, p.name)

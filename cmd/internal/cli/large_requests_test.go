@@ -56,6 +56,8 @@ SuggestMembers {'project':'shop','kind':'user','prefix':'zz'}
 var (
 	// listingName finds the listings that lack the option NO_SIDE_EFFECTS.
 	listingName = regexp.MustCompile(`^(List|Get|Search|Describe|Explain|Plan|Measure)`)
+	// exportName finds the requests that return a whole list in large batches. They are timed, but have no target.
+	exportName = regexp.MustCompile(`(?i)export`)
 	// wholeRegistryJobs read every image or layer by definition. They are not timed for the admin.
 	wholeRegistryJobs = []string{"/ui/admin/gc/plan", "/ui/storage?by=tag", "PlanCycle {}", "MeasureSpace {}", "PlanRetention {}"}
 	// unavailable lists the routes and methods that need not succeed, because the registry lacks their subject.
@@ -80,6 +82,9 @@ func (l *largeRegistry) requests() (requests map[string]string, routes map[strin
 	}
 	for table, calls := range isolationCalls(l.t) {
 		for _, c := range calls {
+			if c.method == "SearchAudit" { // without a page size, it exports all matches
+				c.request = strings.Replace("{'pageSize':50,"+cmp.Or(c.request, "{}")[1:], ",}", "}", 1)
+			}
 			if routes[c.method] || strings.HasSuffix(table, "Reads") {
 				all = append(all, c.method+" "+cmp.Or(c.request, "{}"))
 			}
