@@ -194,8 +194,8 @@ func (o *Overview) rankFindings(variants []findingVariant, counters []int32) {
 		if counters[i] == 0 || severity < o.query.Severity {
 			continue
 		}
-		names := strings.Split(variant.names, "\x00")
-		id, name, scanner := names[0], names[1], names[2]
+		id, rest, _ := strings.Cut(variant.names, "\x00")
+		name, scanner, _ := strings.Cut(rest[:len(rest)-1], "\x00")
 		if _, found := positions[id]; !found {
 			positions[id] = len(o.Findings)
 			o.Findings = append(o.Findings, WidespreadFinding{ID: id, Severity: -1})

@@ -19,7 +19,7 @@ const (
 	smallScope = 5000
 	// firstPageReports is the number of reports that the first page reads in sequence before it may end as unfinished. Later pages
 	// read all reports, because that step cannot be resumed.
-	firstPageReports = 150_000
+	firstPageReports = 120_000
 	// stepsPerCandidate is the number of manifests that are read in sequence for each report that may match, before the
 	// repositories of these reports are looked up. Such a lookup costs about ten steps.
 	stepsPerCandidate = 2

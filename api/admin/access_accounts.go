@@ -217,8 +217,18 @@ func (a *accessService) ListRobots(ctx context.Context, req *adminv1.ListRobotsR
 
 func (a *accessService) ListTokens(ctx context.Context, req *adminv1.ListTokensRequest) (*adminv1.ListTokensResponse, error) {
 	out := &adminv1.ListTokensResponse{}
-	return out, a.viewAccounts(ctx, "", func(v callerView, known accounts) (err error) {
+	return out, viewAsCaller(ctx, a.ledger, "", func(v callerView) error {
 		subjects := []string{policy.KindUser + req.GetUser()}
+		var only string
+		if !v.rights.Allows(policy.Review, policy.Everything) {
+			only = v.id.Subject
+		} else if req.GetUser() != "" {
+			only = subjects[0]
+		}
+		known, err := readAccountsOf(v.Access(), a.logins, only)
+		if err != nil {
+			return err
+		}
 		if req.GetUser() == "" {
 			subjects = slices.Collect(maps.Keys(known.secrets))
 		} else if !v.maySeeSecrets(subjects[0]) {

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 
 	"google.golang.org/protobuf/proto"
 
@@ -19,18 +20,19 @@ type Elsewhere interface {
 	CheckTrust(issuer string, claims map[string][]string) error
 }
 
-// loginMethods describes how users log in to this node. users holds the sorted names of the local and htpasswd users.
+// loginMethods describes how users log in to this node.
 type loginMethods struct {
-	required       bool
-	users, sources []string
-	providers      Elsewhere
-	local          LocalUsers
+	required  bool
+	readUsers func() []string
+	sources   []string
+	providers Elsewhere
+	local     LocalUsers
 }
 
 func (c Config) loginMethods() loginMethods {
 	l := loginMethods{required: c.Users != nil, providers: c.Elsewhere, local: c.LocalUsers}
 	if c.Users != nil {
-		l.users = c.Users()
+		l.readUsers = sync.OnceValue(c.Users)
 	}
 	if c.Elsewhere != nil {
 		l.sources = c.Elsewhere.Sources()
@@ -38,9 +40,17 @@ func (c Config) loginMethods() loginMethods {
 	return l
 }
 
+// users returns the sorted names of the local and htpasswd users. The first call reads every local user.
+func (l loginMethods) users() []string {
+	if l.readUsers == nil {
+		return nil
+	}
+	return l.readUsers()
+}
+
 // subjects returns the local and htpasswd users as subjects, such as "user:ann".
 func (l loginMethods) subjects() (out []string) {
-	for _, user := range l.users {
+	for _, user := range l.users() {
 		out = append(out, policy.KindUser+user)
 	}
 	return out
@@ -48,8 +58,13 @@ func (l loginMethods) subjects() (out []string) {
 
 // inHtpasswd reports whether a subject matches login:htpasswd, which includes the local users.
 func (l loginMethods) inHtpasswd(subject string) bool {
-	_, found := slices.BinarySearch(l.users, strings.TrimPrefix(subject, policy.KindUser))
+	_, found := slices.BinarySearch(l.users(), strings.TrimPrefix(subject, policy.KindUser))
 	return found
+}
+
+// inHtpasswd is like loginMethods.inHtpasswd, but finds a local user without reading the others.
+func (a accounts) inHtpasswd(subject string) bool {
+	return (a.required && a.state.User(subject) != nil) || a.loginMethods.inHtpasswd(subject)
 }
 
 // isUnknownSource reports whether principal names a login method that this node does not have.

@@ -45,7 +45,7 @@ func (r policyReview) warnings(removeInitial string) []string {
 	if hasInitial(r.after) && !hasInitial(r.before) {
 		out = append(out, "the rule initial is restored, so every local and htpasswd user may pull, push and delete everywhere again: "+
 			"prevent that with "+removeInitial)
-	} else if hasInitial(r.after) && !r.after.OnlyInitial() && len(r.accounts.users) > 0 {
+	} else if hasInitial(r.after) && !r.after.OnlyInitial() && len(r.accounts.users()) > 0 {
 		out = append(out, "the rule initial is still active, so every local and htpasswd user may pull, push and delete everywhere: "+
 			"remove it with "+removeInitial)
 	}
@@ -260,7 +260,7 @@ func (r policyReview) losses() (out []*adminv1.RightsLoss) {
 		return nil
 	}
 	alike := map[string]*adminv1.RightsLoss{}
-	for _, user := range r.accounts.users {
+	for _, user := range r.accounts.users() {
 		loss := lossOf(r.after.For(policy.Identity{Subject: policy.KindUser + user}, nil))
 		if len(loss.GetVerbs()) == 0 {
 			continue

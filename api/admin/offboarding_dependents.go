@@ -153,7 +153,8 @@ func (l loginMethods) stopReason(state meta.Access, x meta.Automation) string {
 		return reason
 	}
 	name, isUser := strings.CutPrefix(x.Creator.GetSubject(), policy.KindUser)
-	if _, listed := slices.BinarySearch(l.users, name); isUser && x.Creator.GetSource() == "" && !listed {
+	known := accounts{loginMethods: l, state: state}
+	if isUser && x.Creator.GetSource() == "" && !known.inHtpasswd(x.Creator.GetSubject()) {
 		return "the htpasswd file lacks " + name
 	}
 	return ""

@@ -168,11 +168,7 @@ func (j *job) compareStep(ctx context.Context) error {
 		if err := j.open(); err != nil {
 			return err
 		}
-		names = append(names, j.w.imagesAfter(rowImage, j.compared)...)
-		slices.SortFunc(names, func(a, b meta.ManifestName) int {
-			return cmp.Or(cmp.Compare(a.Repository, b.Repository), cmp.Compare(a.Digest, b.Digest))
-		})
-		names = slices.Compact(names)
+		names = sortedNames(append(names, j.w.imagesAfter(rowImage, j.compared)...))
 		if err := j.update(ctx, names[:min(len(names), stepSize)]); err != nil {
 			return err
 		}
@@ -186,6 +182,14 @@ func (j *job) compareStep(ctx context.Context) error {
 		j.compared, j.comparing = meta.ManifestName{}, time.Time{}
 	}
 	return nil
+}
+
+// sortedNames sorts names in place, and returns them without duplicates.
+func sortedNames(names []meta.ManifestName) []meta.ManifestName {
+	slices.SortFunc(names, func(a, b meta.ManifestName) int {
+		return cmp.Or(cmp.Compare(a.Repository, b.Repository), cmp.Compare(a.Digest, b.Digest))
+	})
+	return slices.Compact(names)
 }
 
 // retryStep updates the next images with unread documents. While a store is down, only one step runs in each interval.

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"time"
 
 	"github.com/opencontainers/go-digest"
@@ -34,6 +35,7 @@ func (j *job) update(ctx context.Context, names []meta.ManifestName) error {
 	if err := j.open(); err != nil {
 		return err
 	}
+	names = sortedNames(slices.Clone(names))
 	images, unread := map[meta.ManifestName][]meta.PackageSource{}, map[meta.Digest]*metav1.Blob{}
 	for _, name := range names {
 		err := j.view(ctx, func(v *meta.View) error {

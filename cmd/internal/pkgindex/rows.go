@@ -14,7 +14,7 @@ import (
 )
 
 // format must change with the rows, the terms or the results of sbom.Parse. An index in another format is rebuilt.
-const format = 1
+const format = 2
 
 // Packages and documents have sequential IDs, which are never reused. A search goes from terms to packages, from packages to
 // documents, and from documents to images. Numbers are big-endian in keys, and varints in values.
@@ -23,6 +23,7 @@ const format = 1
 // of buckets by the package's name, so all versions of a package are in one row for each block.
 const (
 	rowState    = 'a' // -> format, then the fields of counters
+	rowCounts   = 'c' // repository -> the fields of imageCounts
 	rowDocument = 'd' // digest -> document
 	rowContents = 'f' // document ID -> the differences between its sorted package IDs
 	rowHash     = 'h' // hash of a package -> its ID

@@ -105,34 +105,51 @@ func (s *search) findPackages(ctx context.Context, patterns []pattern) {
 // walk counts all images in the covered repositories, and fills the page.
 func (s *search) walk(ctx context.Context, covers func(repository string) bool) (err error) {
 	s.iterate([]byte{rowImage}, func(it *pebble.Iterator) {
-		for ok := it.First(); ok && err == nil && ctx.Err() == nil; {
-			repository := imageOfKey(it.Key()).Repository
-			prefix := imageKey(rowImage, meta.ManifestName{Repository: repository})
-			if !covers(repository) {
-				ok = it.SeekGE(append(prefix, 0xff))
-				continue
+		s.scan([]byte{rowCounts}, func(key, value []byte) bool {
+			if repository := string(key[1:]); covers(repository) && s.count(decodeCounts(value)) {
+				err = s.walkRepository(it, repository)
 			}
-			for ; ok && err == nil && bytes.HasPrefix(it.Key(), prefix); ok = it.Next() {
-				err = s.visit(it.Key(), it.Value())
-			}
-		}
+			return err == nil && it.Error() == nil && ctx.Err() == nil // another seek would clear the iterator's error
+		})
 	})
 	return err
 }
 
-// visit looks for one image beyond the page, so that the last page has no token.
-func (s *search) visit(key, row []byte) error {
-	flags, documents, c := row[0], row[1:], s.out.Coverage
-	c.Images++
-	if len(documents) == 0 {
-		c.Unlisted++
-	} else if flags&imagePartial != 0 {
-		c.Partial++
-	}
-	if flags&imageUnread != 0 {
+// count adds a repository to the coverage, and reports whether the page may need its images.
+func (s *search) count(n imageCounts) bool {
+	c := s.out.Coverage
+	c.Images += n.images
+	c.Unlisted += n.unlisted
+	c.Partial += n.partial
+	if n.unread > 0 {
 		c.Problem = problemStore
 	}
-	if s.out.NextPageToken != "" || bytes.Compare(key, s.after) <= 0 || !s.mayMatch(documents) {
+	switch {
+	case s.out.NextPageToken != "":
+		return false
+	case s.packages == nil:
+		return s.unlisted && n.unlisted > 0
+	}
+	return n.images > n.unlisted
+}
+
+func (s *search) walkRepository(it *pebble.Iterator, repository string) error {
+	prefix := imageKey(rowImage, meta.ManifestName{Repository: repository})
+	from := max(string(prefix), string(s.after)+"\x00")
+	if !strings.HasPrefix(from, string(prefix)) {
+		return nil
+	}
+	for ok := it.SeekGE([]byte(from)); ok && s.out.NextPageToken == "" && bytes.HasPrefix(it.Key(), prefix); ok = it.Next() {
+		if err := s.visit(it.Key(), it.Value()); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// visit looks for one image beyond the page, so that the last page has no token.
+func (s *search) visit(key, row []byte) error {
+	if !s.mayMatch(row[1:]) {
 		return nil
 	}
 	image, err := s.verify(imageOfKey(key))

@@ -47,6 +47,8 @@ type writer struct {
 	// appended has the bytes that the batch appends to rows, so that a row is written once for many documents.
 	appended      map[string]*[]byte
 	appendedBytes int
+	// counts has the rows of counts that the batch sets.
+	counts map[string]imageCounts
 	// ids caches the IDs of packages, including all that the batch adds. The key is a 64-bit hash with a secret seed, in two
 	// halves to avoid padding.
 	ids  map[[2]uint32]uint32
@@ -55,7 +57,7 @@ type writer struct {
 
 func newWriter(db *database, checkSpace func() error) *writer {
 	w := &writer{
-		reader: reader{source: db.DB}, db: db, checkSpace: checkSpace, batch: db.NewBatch(),
+		reader: reader{source: db.DB}, db: db, checkSpace: checkSpace, batch: db.NewBatch(), counts: map[string]imageCounts{},
 		appended: map[string]*[]byte{}, ids: map[[2]uint32]uint32{}, seed: maphash.MakeSeed(),
 	}
 	found, state := cutNumber(w.get([]byte{rowState}))
@@ -123,6 +125,7 @@ func (w *writer) apply() {
 	}
 	w.batch, w.appendedBytes = w.db.NewBatch(), 0
 	clear(w.appended)
+	clear(w.counts)
 	if len(w.ids) > maxCachedIDs {
 		clear(w.ids)
 	}
@@ -204,7 +207,7 @@ func (w *writer) imageRow(sources []meta.PackageSource) []byte {
 	return row
 }
 
-// setImage replaces the row of an image. A nil row deletes it.
+// setImage replaces the row of an image. A nil row deletes it. A batch must not set an image twice.
 func (w *writer) setImage(name meta.ManifestName, row []byte) {
 	key := imageKey(rowImage, name)
 	old := w.get(key)
@@ -216,6 +219,7 @@ func (w *writer) setImage(name meta.ManifestName, row []byte) {
 	default:
 		w.set(key, row)
 	}
+	w.recount(name.Repository, old, row)
 	if len(old) > 1 {
 		w.dropped = 1
 	}
