@@ -217,3 +217,24 @@ func stateWithImages(b *testing.B, images int) *State {
 	b.Cleanup(func() { state.Close(); store.Close() })
 	return state
 }
+
+//test:no-replay
+func TestMeasuringAProjectSkipsTheLinksOfOtherProjects(t *testing.T) {
+	s := newStoryRunner(t)
+	s.must("init version=7\nterm n=1 keep=1h\nrule name=v who=user:v role=viewer repos=m/** end")
+	for i, repository := range []string{"a/x", "m/x", "z/x"} {
+		s.must(fmt.Sprintf("push repo=%s id=u%d digest=@base size=1\nput repo=%[1]s digest=@first blobs=@base", repository, i))
+	}
+	for i := range 2 * pauseEvery {
+		s.accepted(s.command(fmt.Sprintf("put repo=%s/x digest=@m%d blobs=@base", []string{"a", "z"}[i%2], i)))
+	}
+	v := s.state.View()
+	defer v.Close()
+	for subject, pattern := range map[string]string{"": "m/**", "user:v": "**"} {
+		m := Measurement{Who: policy.Identity{Subject: subject}, Repositories: pattern, By: ByProject}
+		m.Rest = func() error { return errors.New("read too many rows") }
+		if _, total, err := m.Measure(v); err != nil || total.Size() != 1 {
+			t.Errorf("%s for %q: %+v, %v", pattern, subject, total, err)
+		}
+	}
+}
