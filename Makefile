@@ -327,6 +327,10 @@ bench: install-test build faults previous ## run the published benchmarks and co
 bench-million: install-test build ## benchmark each manifest count in MILLION (10000 100000 1000000; PREPARED=folder keeps the generated metadata)
 	for n in $(or $(MILLION),10000 100000 1000000); do $(E2E) -timeout 3h ./chaos/perf/million -million=$$n -prepared=$(abspath $(PREPARED)); done
 
+bench-large: ## time every console page, admin listing and login for each count in PROJECTS (100 1000; PREPARED=folder, ONLY=regexp)
+	CGO_ENABLED=0 go test ./cmd/internal/cli -run '^$$' -bench LargeRegistry -benchtime 1x -timeout 3h \
+		-large.projects='$(or $(PROJECTS),100 1000)' -large.prepared='$(abspath $(PREPARED))' -large.only='$(value ONLY)'
+
 bench-agent: install-test build ## as root: simulate 1,000 agents, then distribute a layer to AGENTS (64) real ones, with and without faults; the last line is the result (MIB, MBIT, ONLY=regexp)
 	run=$$(.ci/marked agent-simulation cmd/internal/p2p/tracker); go test -count=1 -v ./cmd/internal/p2p/tracker -run "$$run"
 	go test -c -o $(BIN)/agents.test ./chaos/perf/agents

@@ -26,11 +26,13 @@ type historyService struct {
 	Lifecycle
 }
 
-// Lifecycle holds the node's functions that the trash and retention need. Each field may be nil.
+// Lifecycle holds the node's functions that the trash and retention need. Each field is optional.
 type Lifecycle struct {
 	// Rest returns a throttling function that a long job calls periodically, to leave CPU time for requests. That
 	// function fails once ctx is done.
 	Rest func(ctx context.Context) func() error
+	// RestAfter is the time for which a read that a user waits for runs at full speed. Default: 0.
+	RestAfter time.Duration
 	// CheckSchedule validates a retention schedule.
 	CheckSchedule func(string) error
 	// Retired returns the time by which a snapshot taken now will have expired, or zero if that is unknown.
@@ -44,14 +46,11 @@ func (l Lifecycle) throttle(ctx context.Context) func() error {
 	return l.Rest(ctx)
 }
 
-// unthrottledTime is the time for which a read runs at full speed. Throttling would turn it into seconds.
-const unthrottledTime = 250 * time.Millisecond
-
-// throttleIfLong is like throttle, for a read that a user waits for. It starts to throttle after unthrottledTime.
+// throttleIfLong is like throttle, for a read that a user waits for. It starts to throttle after l.RestAfter.
 func (l Lifecycle) throttleIfLong(ctx context.Context) func() error {
 	began, throttle := time.Now(), l.throttle(ctx)
 	return func() error {
-		if time.Since(began) < unthrottledTime {
+		if time.Since(began) < l.RestAfter {
 			return context.Cause(ctx)
 		}
 		return throttle()

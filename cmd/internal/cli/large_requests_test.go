@@ -35,6 +35,7 @@ const largeRequests = `
 /ui/security?q=log4j
 /ui/security/packages?name=openssl
 /ui/admin/audit?period=8760h&user=user:absent
+/ui/projects/shop/audit?export=incomplete
 /ui/admin/users?q=absent
 /ui/admin/users/show?name=dev-00000
 /ui/admin/users/edit?name=dev-00000
