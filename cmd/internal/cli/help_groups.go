@@ -29,7 +29,7 @@ var helpGroups = []helpGroup{
 	{"Security", "policy signature vulnerability package audit anomaly"},
 	{"Distribution", "remote replication cache agent preheat"},
 	{"Automation", "webhook events lock"},
-	{"Cluster", "status doctor cluster backup storage standby freeze certificate"},
+	{"Cluster", "status doctor cluster backup storage region standby freeze certificate"},
 	{"Other", "version completion help"},
 }
 
