@@ -187,6 +187,10 @@ type Attempt struct {
 	Chunk bool
 	// Last indicates that Finish will follow, unless the attempt is interrupted.
 	Last bool
+	// CopyKey marks the attempt as the copy of an upload in another store, from which the caller can supply the tail again. An object
+	// store then never reads bytes back: Close drops the tail, or stores it in its final form if Last is set. A new multipart
+	// upload or object gets this key. A directory ignores the field.
+	CopyKey string
 }
 
 // Progress describes the durable bytes of an upload, as recorded in the metadata store: the parts of one multipart

@@ -92,7 +92,8 @@ func (t uploads) saveRegions(u uploadStep, c *metav1.SaveUpload) error {
 		return err
 	}
 	if sum := partsSize(second.GetParts()) + piecesSize(second.GetPieces()); sum != second.GetOffset() {
-		return invalid(metav1.Noun_NOUN_RANGE, "upload %s: the second copy holds %d bytes, its offset is %d", c.GetId(), sum, second.GetOffset())
+		return invalid(metav1.Noun_NOUN_RANGE,
+			"upload %s: the second copy holds %d bytes, its offset is %d", c.GetId(), sum, second.GetOffset())
 	}
 	t.pageParts(id, second)
 	return nil

@@ -90,8 +90,9 @@ func (a *Attempt) finishBytes(ctx context.Context, d meta.Digest) (*metav1.Commi
 		}
 	}
 	return &metav1.CommitUpload{
-		Id: a.id, Repository: a.repository, Revision: a.revision, Digest: d.Bytes(), Open: a.deferredOpen(), Copies: a.finishCopies(ctx, done),
-		Size: done.Size, Key: done.Key, Completed: done.Completed, Superseded: piecesToProto(a.supersededUnsaved(p, done)),
+		Id: a.id, Repository: a.repository, Revision: a.revision, Digest: d.Bytes(), Open: a.deferredOpen(),
+		Copies: a.finishCopies(ctx, p, done),
+		Size:   done.Size, Key: done.Key, Completed: done.Completed, Superseded: piecesToProto(a.supersededUnsaved(p, done)),
 	}, nil
 }
 

@@ -82,7 +82,8 @@ func (a *Attempt) selectStores(ctx context.Context) error {
 	}
 	a.store, a.storeID = a.watch(first), first.ID
 	row := a.from.GetSecond()
-	if second, ok := findStore(stores, row.GetRegionStore()); ok && row.GetOffset() == a.saved.Size {
+	canCatchUp := row.GetOffset() >= tailStart(a.saved) && row.GetOffset() <= a.saved.Size
+	if second, ok := findStore(stores, row.GetRegionStore()); ok && canCatchUp {
 		a.second = a.newSecondCopy(second, row)
 	}
 	return nil

@@ -3,6 +3,8 @@ package push
 import (
 	"context"
 	"fmt"
+	"hash/crc32"
+	"io"
 
 	"github.com/pontoon-registry/pontoon/blobs"
 	"github.com/pontoon-registry/pontoon/meta"
@@ -11,6 +13,8 @@ import (
 
 // secondCopy repeats the calls of an attempt in another region's store, so that the commit can record two copies. The slower store
 // sets the pace. Its progress is saved with the upload's, so any node can continue both.
+//
+// Between two requests, only the first store keeps the tail. The second would have to send it back and receive it again in a part.
 //
 // Both stores get the same attempt names, and therefore normally finish under the same key. If they do not, or after any error,
 // the upload continues with one copy, and the layer is copied after its commit. The orphan sweep deletes the remains.
@@ -63,10 +67,65 @@ func (s *secondCopy) begin(ctx context.Context, like blobs.Attempt) {
 	if !s.active() {
 		return
 	}
+	a := s.attempt
+	// Bytes that stay in the first store's tail are copied later. The key of a layer without parts is known only after Finish.
+	boundary := s.Boundary(s.saved.Size)
+	staysInTail := (!a.last && a.end < boundary) || (s.saved.Size == 0 && a.end <= min(boundary, a.store.Boundary(0)))
+	if s.saved.Size < a.saved.Size && a.end >= 0 && staysInTail {
+		return
+	}
+	if s.Boundary(0) <= a.store.Boundary(0) { // with larger parts, the tail could begin in a part of the first store
+		like.CopyKey = a.keys.Key(0)
+	}
+	s.dropOn(ctx, s.catchUp(ctx, like))
+}
+
+// tailStart returns the offset of the first piece.
+func tailStart(p blobs.Progress) int64 {
+	for _, piece := range p.Pieces {
+		p.Size -= piece.Size
+	}
+	return p.Size
+}
+
+// catchUp opens the writer, and writes the bytes of the first store's tail that the copy lacks.
+func (s *secondCopy) catchUp(ctx context.Context, like blobs.Attempt) (err error) {
+	first := like.From
+	skip := s.saved.Size - tailStart(first)
+	if skip < 0 {
+		return fmt.Errorf("the copy ends %d bytes before the tail", -skip)
+	}
 	like.From, like.PartBase = s.saved, s.partNumber(like.PartBase)
-	var err error
-	s.out, err = s.Writer(ctx, like)
-	s.dropOn(ctx, err)
+	if like.Length >= 0 {
+		like.Length += first.Size - s.saved.Size
+	}
+	if s.out, err = s.Writer(ctx, like); err != nil {
+		return err
+	}
+	for _, piece := range first.Pieces {
+		if skip < piece.Size {
+			if err := s.copyPiece(ctx, piece, max(skip, 0)); err != nil {
+				return fmt.Errorf("copy piece %s: %w", piece.Key, err)
+			}
+		}
+		skip -= piece.Size
+	}
+	return nil
+}
+
+// copyPiece writes a piece of the first store from an offset on. Only a whole piece has a checksum.
+func (s *secondCopy) copyPiece(ctx context.Context, piece blobs.Piece, offset int64) error {
+	in, err := s.attempt.store.Open(ctx, piece.Key, offset, piece.Size-offset)
+	if err != nil {
+		return err
+	}
+	defer in.Close()
+	sum := crc32.New(crc32.MakeTable(crc32.Castagnoli))
+	err = blobs.CopyExactly(ctx, io.MultiWriter(s.out, sum), in, piece.Size-offset)
+	if err == nil && offset == 0 && sum.Sum32() != piece.CRC32C {
+		return blobs.ErrCorrupt
+	}
+	return err
 }
 
 func (s *secondCopy) write(ctx context.Context, p []byte) {
@@ -136,7 +195,11 @@ func (s *secondCopy) finish(ctx context.Context, first blobs.Finished) (err erro
 }
 
 // finishCopies returns the IDs of the regional stores that have the finished object.
-func (a *Attempt) finishCopies(ctx context.Context, done blobs.Finished) []uint64 {
+func (a *Attempt) finishCopies(ctx context.Context, p blobs.Progress, done blobs.Finished) []uint64 {
+	if s := &a.second; s.active() && s.written.Size < done.Size {
+		s.dropOn(ctx, s.catchUp(ctx, blobs.Attempt{Name: a.keys, From: p, PartBase: a.saved.Next, Last: true, CopyKey: done.Key}))
+		s.close(ctx)
+	}
 	if a.second.active() {
 		a.second.dropOn(ctx, a.second.finish(ctx, done))
 	}

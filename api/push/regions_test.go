@@ -215,7 +215,7 @@ func TestSecondCopyIsWrittenDuringTheUpload(t *testing.T) {
 	for _, c := range []struct {
 		chunk, part int64
 		fetches     int32
-	}{{3, 8, 0}, {8, 8, 0}, {500, 8, 0}, {50, 13, 0}, {50, 5, 0}, {3, 13, 1}} { // the last one finishes under different keys
+	}{{3, 8, 0}, {8, 8, 0}, {500, 8, 0}, {50, 13, 0}, {50, 4, 0}, {3, 13, 1}} { // the last one finishes under different keys
 		withRegions(t, fmt.Sprintf("%+v through all regions", c), c.part, func(r *regionRig, eu, _, ap *regionNode) {
 			id := ap.open()
 			for i, chunk := range slices.Collect(slices.Chunk([]byte(long[:len(long)-11]), int(c.chunk))) {
@@ -229,6 +229,17 @@ func TestSecondCopyIsWrittenDuringTheUpload(t *testing.T) {
 				}
 				return nil
 			}))
+		})
+	}
+	for _, content := range []string{"short", layer} {
+		withRegions(t, "empty last request after "+content, 8, func(r *regionRig, eu, us, _ *regionNode) {
+			id := eu.open()
+			must(r.t, eu.patch(id, content))
+			for object := range us.store.List(r.t.Context(), "", "") {
+				r.t.Errorf("the tail %s has crossed, and would cross again", object.Key)
+			}
+			must(r.t, eu.finish(id, content))
+			r.wantCopies(content, "eu us", 0)
 		})
 	}
 	for part, fetches := range map[int64]int32{8: 0, 13: 1} { // the copy continues only if it was saved at the same offset

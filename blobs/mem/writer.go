@@ -2,6 +2,7 @@ package mem
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/md5" // an ETag as S3 makes it, not a safeguard
 	"encoding/hex"
@@ -87,7 +88,7 @@ func (w *writer) upload(data []byte) error {
 		return fmt.Errorf("part %d of at most %d: %w", number, maxParts, blobs.ErrNoRoom)
 	}
 	if w.progress.MultipartID == "" {
-		w.progress.MultipartKey = w.attempt.Key(0)
+		w.progress.MultipartKey = cmp.Or(w.attempt.CopyKey, w.attempt.Key(0))
 		w.progress.MultipartID = w.s.createMultipart(w.progress.MultipartKey)
 	}
 	p, err := w.s.uploadPart(w.progress.MultipartID, number, data)
@@ -143,10 +144,13 @@ func (w *writer) Close(context.Context) (blobs.Progress, error) {
 	w.ended = true
 	p := w.progress
 	p.Next = max(w.attempt.From.Next, w.numbers.Next())
+	if w.attempt.CopyKey != "" && !w.attempt.Last {
+		return p, nil
+	}
 	if p.Size+int64(len(w.tail)) == w.attempt.From.Size && !w.wrotePart {
 		p.Pieces = w.attempt.From.Pieces // no new bytes were written
 	} else if len(w.tail) > 0 {
-		key := w.attempt.Key(0)
+		key := cmp.Or(w.attempt.CopyKey, w.attempt.Key(0))
 		if w.progress.MultipartKey == key {
 			key = w.attempt.Key(1)
 		}

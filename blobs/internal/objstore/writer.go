@@ -92,6 +92,10 @@ func (u *Uploader) newWriter(ctx context.Context, a blobs.Attempt) (*writer, err
 		u: u, attempt: a, numbers: numbers, start: PartsSize(a.From.Parts), key: a.From.MultipartKey, id: a.From.MultipartID,
 		slots: make(chan struct{}, MaxConcurrentParts),
 	}
+	if a.CopyKey != "" {
+		w.target = a.CopyKey
+		w.numbers, _ = blobs.NewNumbers(a, MaxParts) // the base was validated above
+	}
 	w.ctx, w.cancel = context.WithCancelCause(context.WithoutCancel(ctx))
 	w.account = u.Pool.openAccount(w.spill)
 	if err := w.resume(ctx); err != nil {
@@ -393,8 +397,13 @@ func (w *writer) flushPending() (tail *blobs.Piece, err error) {
 	if size == 0 || w.start+size == w.attempt.From.Size { // no new bytes were written
 		return nil, nil
 	}
-	if w.id != "" && (w.target != "" || w.u.Layout.isPart(w.start, size, w.needsEvenParts())) {
+	dropsTail := w.attempt.CopyKey != "" && !w.attempt.Last
+	endsTarget := w.target != "" && !dropsTail
+	if w.id != "" && (endsTarget || w.u.Layout.isPart(w.start, size, w.needsEvenParts())) {
 		return nil, w.startPart(w.ctx)
+	}
+	if dropsTail {
+		return nil, nil
 	}
 	c := w.pending.take()
 	w.u.Pool.markInFlight(w.account, len(c.slabs))

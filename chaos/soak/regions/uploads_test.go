@@ -53,6 +53,19 @@ func sendChunks(t *testing.T, layer []byte, during pause, through ...*harness.Cl
 	harness.Must(t, through[0].CommitUpload(t.Context(), location, harness.DigestOf(layer)))
 }
 
+func expectCopiedDuringUploads(t *testing.T, nodes ...*harness.Node) {
+	t.Helper()
+	for _, n := range nodes {
+		log, err := n.LogSince(0)
+		harness.Must(t, err)
+		for line := range strings.Lines(log) {
+			if strings.Contains(line, "copied to a second region after its upload") {
+				t.Errorf("%s: %s", n.Name, line)
+			}
+		}
+	}
+}
+
 func TestALargeLayerIsCopiedDuringItsUpload(t *testing.T) {
 	const size = 14 * chunk
 	c := harness.NewRegionalCluster(t, nil, 1, harness.Options{}, harness.TeamRules, "ann", "ben")
@@ -83,9 +96,20 @@ func TestALargeLayerIsCopiedDuringItsUpload(t *testing.T) {
 		}
 	}
 
-	layer := harness.RandomBytes("through all regions", size)
+	layer := harness.RandomBytes("ends in its PUT", 2*chunk)
+	location, err := clients[0].OpenUpload(t.Context(), harness.TeamRepo)
+	harness.Must(t, err)
+	location, err = clients[0].Patch(t.Context(), location, 0, layer[:chunk])
+	harness.Must(t, err)
+	location = harness.WithQuery(location, "digest="+harness.DigestOf(layer))
+	_, err = clients[0].Expect(t.Context(), http.StatusCreated, http.MethodPut, location, nil, layer[chunk:])
+	harness.Must(t, err)
+	c.WaitCopied(layer)
+
+	layer = harness.RandomBytes("through all regions", 6*chunk)
 	sendChunks(t, layer, func() {}, clients...)
 	c.WaitCopied(layer)
+	expectCopiedDuringUploads(t, c.Nodes...)
 
 	layer = harness.RandomBytes("loses its second region", 2*size)
 	var heal func()
@@ -114,9 +138,7 @@ func TestUploadsAndMigrationsWithDifferentDrivers(t *testing.T) {
 				sendWithPause(t, client, method, harness.RandomBytes(method, size), func() {})
 			}
 		}
-		if log, err := n.LogSince(0); err != nil || strings.Contains(log, "after its upload") {
-			t.Errorf("from a %s, a layer was not copied during its upload:\n%s", stores[0], log)
-		}
+		expectCopiedDuringUploads(t, n)
 		sendChunks(t, harness.RandomBytes("chunks", 4*chunk), func() {}, client) // the stores finish under different keys
 		n.MustCLI("import", "in-place", "old")
 		n.MustCLI("import", "migrate", "old", "--wait", "--yes")
