@@ -117,6 +117,7 @@ var notJobs = map[string]int{
 
 	// These run inside a registered job.
 	"gc.go registerJob":                 1,
+	"regions_push.go copyUncommitted":   1,
 	"standby_join.go findListener":      1,
 	"store_identity.go queryPeerStores": 1,
 	"store_roles.go restarting":         1,
