@@ -13,6 +13,7 @@ import (
 // objectIndex reports which objects exist. It decodes each row of rules once, so it is valid only until the next write.
 type objectIndex struct {
 	r        *rows
+	version  uint32 // of the cluster
 	rules    *policy.Rules
 	verdicts *metav1.VerdictPolicy
 	// retention holds the full names of the rules in each retention policy that was read, and policies the admission policies.
@@ -21,11 +22,13 @@ type objectIndex struct {
 	policies  map[string]*metav1.VerdictPolicy
 }
 
-func newObjectIndex(r *rows, rules *policy.Rules, verdicts *metav1.VerdictPolicy) objectIndex {
-	return objectIndex{r, rules, verdicts, map[string]map[string]bool{}, map[string]*metav1.VerdictPolicy{}}
+func newObjectIndex(r *rows, version uint32, rules *policy.Rules, verdicts *metav1.VerdictPolicy) objectIndex {
+	return objectIndex{r, version, rules, verdicts, map[string]map[string]bool{}, map[string]*metav1.VerdictPolicy{}}
 }
 
-func (t *change) objectIndex() objectIndex { return newObjectIndex(&t.rows, t.rules, t.verdicts) }
+func (t *change) objectIndex() objectIndex {
+	return newObjectIndex(&t.rows, t.system.GetVersion(), t.rules, t.verdicts)
+}
 
 // state reports whether an object exists, and returns its source.
 func (x objectIndex) state(kind metav1.ObjectKind, name string) (exists bool, source string) {
@@ -83,10 +86,10 @@ func (x objectIndex) exists(kind metav1.ObjectKind, name string) bool {
 	case metav1.ObjectKind_OBJECT_KIND_WEBHOOK:
 		return x.r.has(nameKey(nil, rangeWebhook, name))
 	case metav1.ObjectKind_OBJECT_KIND_EXEMPTION:
-		return x.r.namedExemption(name) != nil
+		return x.version >= versionOfRevocations && x.r.namedExemption(name) != nil
 	case metav1.ObjectKind_OBJECT_KIND_DESCRIPTION:
 		l := x.r.life(name)
-		return x.r.description(l).GetText() != "" || x.r.readme(l) != ""
+		return x.version >= versionOfRevocations && (x.r.description(l).GetText() != "" || x.r.readme(l) != "")
 	}
 	return false
 }

@@ -75,3 +75,19 @@ func TestDescriptionIsRejectedWithAReason(t *testing.T) {
 		t.Errorf("before version 10: got %s", got)
 	}
 }
+
+// A release with command version 10 does not know descriptions as objects, so it rejects this claim.
+func TestADescriptionCanBeTakenOverFromVersion11(t *testing.T) {
+	const story = `
+term n=1
+put repo=a/app digest=@m
+set_description {repository: "a/app" description: "App"}
+change_objects {steps {claims {kind: OBJECT_KIND_DESCRIPTION name: "a/app" existed: true source: "git"}}}`
+	for version, want := range map[string]string{"10": "", "11": "git"} {
+		v := replay(t, storyLog(t, "init version="+version+story), one).View()
+		if got := v.objectSource(metav1.ObjectKind_OBJECT_KIND_DESCRIPTION, "a/app"); got != want {
+			t.Errorf("version %s: got the source %q, expected %q", version, got, want)
+		}
+		v.Close()
+	}
+}

@@ -39,7 +39,7 @@ func (d *Draft) Apply(c *metav1.Command) (*metav1.Result, error) {
 
 // Observe sets the fields of the claims that describe their objects before a change.
 func (d *Draft) Observe(claims []*metav1.ObjectClaim) error {
-	index := newObjectIndex(&d.view.rows, d.view.rules, d.view.verdicts)
+	index := newObjectIndex(&d.view.rows, d.view.system.GetVersion(), d.view.rules, d.view.verdicts)
 	for _, c := range claims {
 		c.Existed, c.PreviousSource = index.state(c.GetKind(), c.GetName())
 	}
