@@ -1536,8 +1536,8 @@ func (*VerifyStoreResponse_Sum) isVerifyStoreResponse_Kind() {}
 // Difference is one inconsistency.
 type Difference struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// One of unrecorded, unfounded, dangling, body, counter, key, missing, size, lost or orphan. Package cluster/gc defines
-	// them.
+	// One of unrecorded, unfounded, dangling, body, counter, key, missing, size, lost, orphan or unchecked.
+	// Package cluster/gc defines them.
 	Kind       string `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
 	Repository string `protobuf:"bytes,2,opt,name=repository,proto3" json:"repository,omitempty"`
 	Manifest   string `protobuf:"bytes,3,opt,name=manifest,proto3" json:"manifest,omitempty"`
