@@ -243,12 +243,12 @@ e2e: e2e-tools build faults previous ## as root: run the long tests with every c
 	@LONG=1 $(MAKE) docker containerd churn drill
 	@$(MAKE) runbook dialects installs e2e-compose e2e-kubernetes
 
-chaos: install-test build faults previous ## inject faults under load for DURATION (5m); the last line is the result (SEED, FAULTS=kill-leader,..., BALANCED=1, DIR, PAUSES=4 for less load)
+chaos: install-test build faults previous ## inject faults under load for DURATION (5m); the last line is the result (SEED, FAULTS=kill-leader,..., REGIONS=3, BALANCED=1, DIR, PAUSES=4 for less load)
 	$(E2E) -timeout 1h -parallel 1 ./chaos/soak/upgrade -seed=$(or $(SEED),0)
 	go test -c -o $(BIN)/chaos.test ./chaos
 	@run=$$(.ci/marked chaos chaos); exec $(BIN)/chaos.test -test.run "$$run" -test.v -test.timeout 0 -chaos.duration=$(or $(DURATION),5m) \
 		-chaos.seed=$(or $(SEED),0) -chaos.faults=$(FAULTS) -chaos.dir=$(abspath $(DIR)) $(if $(BALANCED),-chaos.balanced) \
-		$(if $(PAUSES),-chaos.pauses=$(PAUSES))
+		$(if $(PAUSES),-chaos.pauses=$(PAUSES)) -chaos.regions=$(or $(REGIONS),1) $(if $(SHARED),-chaos.shared)
 
 chaos-exhibits: install-test ## check that the tests detect each defect in chaos/exhibits (ONLY=regexp)
 	env -u PONTOON_TEST_BIN go run ./chaos/exhibits $(if $(ONLY),-only='$(ONLY)')

@@ -25,8 +25,14 @@ var (
 	chaosFaults   = flag.String("chaos.faults", "", "only these faults, with commas between; empty: all that have a weight")
 	chaosBalanced = flag.Bool("chaos.balanced", false, "measure availability: no client of TestChaos asks a node itself, all go through HAProxy, and no two faults overlap")
 	chaosPauses   = flag.Int("chaos.pauses", 1, "factor for the pauses of the busiest clients and of polling; a higher one lowers the load")
+	chaosRegions  = flag.Int("chaos.regions", 1, "1, or 3 for distant regions that each have a store")
+	chaosShared   = flag.Bool("chaos.shared", false, "with -chaos.regions=3: all regions share one store")
 	chaosScale    = flag.Float64("chaos.scale", 2, "multiplier for the recovery limit of ten seconds: servers, clients and checkers share a machine")
 )
+
+func hasRegions() bool { return *chaosRegions == harness.RegionCount }
+
+func hasRegionStores() bool { return hasRegions() && !*chaosShared }
 
 const (
 	// recoveryLimit is the time after the last fault within which the cluster must work again (I11).
@@ -90,6 +96,9 @@ type chaosRun struct {
 func newChaosRun(t *testing.T) *chaosRun {
 	t.Helper()
 	r := &chaosRun{t: t, duration: *chaosDuration, quick: *chaosDuration == 0}
+	if *chaosRegions != 1 && !hasRegions() {
+		t.Fatalf("-chaos.regions: got %d, want 1 or %d", *chaosRegions, harness.RegionCount)
+	}
 	names, given := *chaosFaults, *chaosSeed
 	if r.quick {
 		r.duration = quickTime
@@ -130,6 +139,7 @@ func newChaosRun(t *testing.T) *chaosRun {
 
 // selectFaults returns the faults with the comma-separated names, or all faults that have a weight.
 func selectFaults(all []fault, names string) ([]fault, error) {
+	all = slices.DeleteFunc(all, fault.isUnsupported)
 	if names == "" {
 		return slices.DeleteFunc(all, func(f fault) bool { return f.weight == 0 }), nil
 	}
@@ -137,7 +147,7 @@ func selectFaults(all []fault, names string) ([]fault, error) {
 	for name := range strings.SplitSeq(names, ",") {
 		i := slices.IndexFunc(all, func(f fault) bool { return f.name == name })
 		if i < 0 {
-			return nil, fmt.Errorf("-chaos.faults: got %q, there is no such fault", name)
+			return nil, fmt.Errorf("-chaos.faults: got %q, there is no such fault with these regions and stores", name)
 		}
 		kind := all[i]
 		kind.weight = max(1, kind.weight)
@@ -193,6 +203,9 @@ func (r *chaosRun) start() {
 	r.group.Go(func() { r.gc.run(r.ctx) })
 	if r.testbed.replica != nil {
 		r.group.Go(func() { r.watchReplica(r.ctx) })
+	}
+	if hasRegionStores() {
+		r.group.Go(func() { r.watchCopies(r.ctx) })
 	}
 	r.group.Go(func() { r.epochs.rotate(r.ctx) })
 	r.sweeps.Go(r.epochs.checkEpochs)

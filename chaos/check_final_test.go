@@ -131,7 +131,7 @@ func (r *chaosRun) checkAudit(audit *check.Audit, last string) {
 		time.Since(began).Round(time.Millisecond), len(audittrail.BackupDirs(r.testbed.bucket)))
 }
 
-// checkBucket collects garbage until the bucket holds exactly the blobs that the images need (I2, I4).
+// checkBucket collects garbage until every bucket holds exactly the blobs that the images need (I2, I4).
 func (r *chaosRun) checkBucket(ctx context.Context, images []*poolImage) {
 	r.t.Helper()
 	needed := map[string]int64{harness.DigestOf(harness.EmptyConfig): int64(len(harness.EmptyConfig))}
@@ -141,16 +141,22 @@ func (r *chaosRun) checkBucket(ctx context.Context, images []*poolImage) {
 		}
 	}
 	// Delayed writes create keys that no node knows. They must arrive before they can be collected.
-	if !r.poll(maxWriteDelay+lateWriteTimeout, func(context.Context) bool { return r.testbed.s3.Pending() == 0 }) {
-		r.t.Errorf("%d late requests did not arrive", r.testbed.s3.Pending())
+	for _, store := range r.testbed.stores {
+		if !r.poll(maxWriteDelay+lateWriteTimeout, func(context.Context) bool { return store.proxy.Pending() == 0 }) {
+			r.t.Errorf("%d late requests did not arrive", store.proxy.Pending())
+		}
 	}
 	began := time.Now()
 	r.workload.countCheck("I4")
 	r.workload.countCheck("I2")
 	var err error
 	if !r.poll(3*time.Minute, func(context.Context) bool {
-		_, gcErr := r.testbed.cluster.Nodes[0].CLI("gc", "run", "--wait")
-		err = errors.Join(gcErr, harness.CheckContents(ctx, r.testbed.bucket, needed))
+		_, err = r.testbed.cluster.Nodes[0].CLI("gc", "run", "--wait")
+		for _, store := range r.testbed.stores {
+			if wrong := harness.CheckContents(ctx, store.bucket, needed); wrong != nil {
+				err = errors.Join(err, fmt.Errorf("%s: %w", store.name, wrong))
+			}
+		}
 		return err == nil
 	}) {
 		r.workload.violation("I4", "the bucket does not come to hold just what is needed: %v", err)

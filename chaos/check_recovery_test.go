@@ -52,8 +52,14 @@ func (r *chaosRun) checkRecovery() {
 			r.watcher.recovered(check.Recovery{Node: n.Name, Healthy: healed})
 		}
 	}
-	if !r.poll(harness.SettleTimeout, func(context.Context) bool { failure = r.checkTolerance(); return failure == nil }) {
-		r.workload.violation("I11", "%v after it was healthy: %v", harness.SettleTimeout, failure)
+	for _, n := range r.testbed.cluster.Nodes {
+		if !r.poll(harness.SettleTimeout, func(context.Context) bool { failure = checkTolerance(n); return failure == nil }) {
+			r.workload.violation("I11", "%v after it was healthy: %v", harness.SettleTimeout, failure)
+			break
+		}
+	}
+	if hasRegions() {
+		r.checkPlacement()
 	}
 	r.testbed.route()
 	harness.Sleep(r.ctx, calmTime)
@@ -175,18 +181,13 @@ func (r *chaosRun) checkNodeServing(n *harness.Node, index uint64) error {
 	return err
 }
 
-// checkTolerance returns nil if every node reports that the cluster tolerates a failure.
-func (r *chaosRun) checkTolerance() error {
-	for _, n := range r.testbed.cluster.Nodes {
-		body, err := readDebug(n, "/metrics")
-		if err != nil {
-			return err
-		}
-		if readMetrics(body)["pontoon_failure_tolerance"] < 1 {
-			return fmt.Errorf("%s reports that no node may fail", n.Name)
-		}
+// checkTolerance returns nil if the node reports that the cluster tolerates a failure.
+func checkTolerance(n *harness.Node) error {
+	body, err := readDebug(n, "/metrics")
+	if err == nil && readMetrics(body)["pontoon_failure_tolerance"] < 1 {
+		return fmt.Errorf("%s reports that no node may fail", n.Name)
 	}
-	return nil
+	return err
 }
 
 // readDebug reads a page of a node's debug listener. The harness gives up after a second or two, to skip paused nodes. Here no

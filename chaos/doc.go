@@ -42,6 +42,9 @@
 // A run that includes a fault of fault_replica_test.go also has a replica on a second S3 server. It keeps verifying that the
 // replica alone can restore the moments that it has reported as complete (I15).
 //
+// With -chaos.regions=3, the nodes are in three distant regions with an S3 server each. The run then includes the faults of
+// fault_regions_test.go, and reads the servers' directories to count the copies of each layer (I21, I22).
+//
 // The last line of the test binary's output is the result: PASS, FAIL, or VOID if too little was exercised or the harness
 // gave up. It is a violation if a node exits unexpectedly, panics, exits in the wrong way, or fails to exit. A node that is
 // not ready within a minute of its start, or never converges with the others, counts as a failure of the harness, so read

@@ -47,7 +47,11 @@ func joinAndLeave(_ context.Context, a *testbed, rng *rand.Rand) (func(context.C
 	n := a.cluster.Join()
 	a.claim(n)
 	a.publish()
-	gone := a.cluster.Nodes[leaver%len(a.cluster.Nodes)]
+	candidates := a.cluster.Nodes
+	if hasRegions() { // every region keeps a node
+		candidates = a.cluster.InRegion(n.Region())
+	}
+	gone := candidates[leaver%len(candidates)]
 	heal := func(context.Context) error {
 		a.cluster.Leave(gone)
 		return a.waitHealthy()

@@ -83,8 +83,9 @@ func oneSide(a *testbed, rng *rand.Rand, n *harness.Node) ([]proxy.Pair, string)
 	return proxy.Between([]string{n.Name}, others), "whom " + n.Name + " dials"
 }
 
-func toStore(_ *testbed, _ *rand.Rand, n *harness.Node) ([]proxy.Pair, string) {
-	return []proxy.Pair{{From: n.Name, To: storeName}}, n.Name + " to the store"
+func toStore(a *testbed, rng *rand.Rand, n *harness.Node) ([]proxy.Pair, string) {
+	store := a.drawStore(rng)
+	return []proxy.Pair{{From: n.Name, To: store.name}}, n.Name + " to the store " + store.name
 }
 
 // anyNode returns a random node without claiming it, because a node that cannot reach the store must still serve everything

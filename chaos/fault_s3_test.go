@@ -58,25 +58,25 @@ func disruptS3(operations []proxy.Operation, what effect) injection {
 		if e.For > 0 {
 			detail += fmt.Sprintf(", by %v", e.For)
 		}
-		return a.armS3Rules(detail, proxy.Rule{Name: string(e.Do), Node: node, Operations: operations, Chance: often, Effect: e})
+		return a.drawStore(rng).arm(detail, proxy.Rule{Name: string(e.Do), Node: node, Operations: operations, Chance: often, Effect: e})
 	}
 }
 
-// armS3Rules installs S3 fault rules until they are healed. Delayed requests are still delivered afterwards.
-func (a *testbed) armS3Rules(detail string, rules ...proxy.Rule) (func(context.Context) error, string, error) {
-	lift, err := a.s3.Arm(rules...)
-	return healFunc(lift), detail, err
+// arm installs S3 fault rules until they are healed. Delayed requests are still delivered afterwards.
+func (s faultyStore) arm(detail string, rules ...proxy.Rule) (func(context.Context) error, string, error) {
+	lift, err := s.proxy.Arm(rules...)
+	return healFunc(lift), s.name + ", " + detail, err
 }
 
 // staleListings makes all listings return old results. Garbage collection finds orphaned keys by listing.
-func staleListings(_ context.Context, a *testbed, _ *rand.Rand) (func(context.Context) error, string, error) {
-	return a.armS3Rules("lists", proxy.Rule{Name: string(proxy.Stale), Operations: proxy.Lists(), Effect: proxy.Effect{Do: proxy.Stale}})
+func staleListings(_ context.Context, a *testbed, rng *rand.Rand) (func(context.Context) error, string, error) {
+	return a.drawStore(rng).arm("lists", proxy.Rule{Name: string(proxy.Stale), Operations: proxy.Lists(), Effect: proxy.Effect{Do: proxy.Stale}})
 }
 
 // outageOfStore makes the store hang or reject requests, for all nodes.
 func outageOfStore(_ context.Context, a *testbed, rng *rand.Rand) (func(context.Context) error, string, error) {
 	if rng.IntN(2) == 0 {
-		return a.armS3Rules("hangs", proxy.Rule{Name: "outage", Effect: proxy.Effect{Do: proxy.Hang}})
+		return a.drawStore(rng).arm("hangs", proxy.Rule{Name: "outage", Effect: proxy.Effect{Do: proxy.Hang}})
 	}
-	return a.armS3Rules("refuses", proxy.Rule{Name: "outage", Effect: proxy.Effect{Do: proxy.Refuse, Code: "ServiceUnavailable"}})
+	return a.drawStore(rng).arm("refuses", proxy.Rule{Name: "outage", Effect: proxy.Effect{Do: proxy.Refuse, Code: "ServiceUnavailable"}})
 }

@@ -25,10 +25,20 @@ type fault struct {
 	network bool
 	// replica means that the cluster needs a replica to survive the fault.
 	replica bool
+	// regions means that the fault needs regions, and stores that it needs a store in each of them.
+	regions, stores bool
 	// inject starts the fault and returns promptly, with a function that heals it and a description of the target. It must
 	// draw the same random numbers whatever the state of the cluster, so that a seed is reproducible. It claims a node
 	// before affecting it. It returns errNoTarget if there is no target at the moment.
 	inject func(ctx context.Context, a *testbed, rng *rand.Rand) (heal func(ctx context.Context) error, detail string, err error)
+}
+
+// isUnsupported reports whether the run's regions and stores rule out the fault. Regional stores cannot have a replica.
+func (f fault) isUnsupported() bool {
+	if hasRegionStores() {
+		return f.replica
+	}
+	return f.stores || (f.regions && !hasRegions())
 }
 
 // errNoTarget means that a fault has no target: there is no leader, or all nodes are under another fault.
@@ -40,7 +50,8 @@ func faults() []fault {
 	for i := range all {
 		all[i].network = true
 	}
-	all = slices.Concat(killFaults(), all, processFaults(), memberFaults(), snapshotFaults(), internalFaults(), cacheFaults(), replicaFaults())
+	all = slices.Concat(killFaults(), all, processFaults(), memberFaults(), snapshotFaults(), internalFaults(), cacheFaults(),
+		replicaFaults(), regionFaults())
 	for i := range all {
 		all[i].confined = all[i].confined || slices.Contains(confinedFaults(), all[i].name)
 	}

@@ -2,6 +2,7 @@ package chaos
 
 import (
 	"os"
+	"slices"
 	"strings"
 	"testing"
 
@@ -19,7 +20,7 @@ func TestTheRecordNamesEachFaultAndRule(t *testing.T) {
 	for _, f := range faults() {
 		names = append(names, f.name)
 	}
-	for _, rule := range requiredInvariants {
+	for _, rule := range slices.Concat(requiredInvariants, regionInvariants) {
 		name, _, _ := strings.Cut(rule, " ") // "I6 answers" is part of I6
 		names = append(names, name)
 	}

@@ -30,6 +30,9 @@ func (r *chaosRun) close() {
 		Run: check.Run{Seed: r.nemesis.plan.seed, Began: r.workload.history.Began()}, Took: r.took, Faults: r.workload.history.Faults(),
 		Judgement: r.workload.judgement, Others: append(r.badExits(), r.workload.violations()...), Findings: r.workload.rules, Required: requiredInvariants,
 	}
+	if hasRegionStores() {
+		o.Required = slices.Concat(o.Required, regionInvariants)
+	}
 	for _, s := range r.workload.history.Samples() {
 		if s.Class != guardClass && s.Class != sentinelClass {
 			o.Samples = append(o.Samples, s)
@@ -48,7 +51,8 @@ func (r *chaosRun) close() {
 	o.Findings = check.JoinFindings(o.Findings, check.CheckInvariants(&check.Facts{Operations: left, Absences: r.testbed.absences.since(r.workload.history.Began())}))
 	o.Findings = check.JoinFindings(o.Findings, r.workload.observed())
 	o.Findings = check.JoinFindings(o.Findings, r.workload.policies.findings())
-	o.Notes = []string{fmt.Sprintf("-chaos.seed=%d -chaos.duration=%v -chaos.faults=%s", r.nemesis.plan.seed, r.duration, *chaosFaults),
+	o.Notes = []string{fmt.Sprintf("-chaos.seed=%d -chaos.duration=%v -chaos.faults=%s -chaos.regions=%d -chaos.shared=%v",
+		r.nemesis.plan.seed, r.duration, *chaosFaults, *chaosRegions, *chaosShared),
 		r.images.count.String(), fmt.Sprintf("faults: %v; without a target: %v", r.nemesis.kinds, r.nemesis.missed)}
 	o.History = r.workload.history.Flush()
 	r.history.Close()
@@ -123,6 +127,9 @@ func writeReport(o *check.Outcomes, dir string) error {
 var requiredInvariants = []string{"tags", "manifests", "locks", "I1", "I2", "I3", "I4", "I5", "I6 nodes", "I6 answers", "I8", "I9 requests", "I9 writes", "I11", "I12", "I13",
 	"I14 nodes", "I14 clients", "I14 verify", "I16", "I17", "I18", "I19", "I20 content", "I20 convergence"}
 
+// regionInvariants are also required if each region has a store.
+var regionInvariants = []string{"I21", "I22", "I23"}
+
 // minFullRun is the minimum duration of a run that is VOID if it has not exercised enough.
 const minFullRun = time.Minute
 
@@ -131,7 +138,9 @@ func (r *chaosRun) logStatistics(o *check.Outcomes) {
 	r.t.Logf("%d requests in %v, %.0f a second; %v", len(o.Samples), r.took.Round(time.Second), float64(len(o.Samples))/r.took.Seconds(), r.images.count)
 	r.t.Logf("%d faults: %v; without a target: %v; healthy again: p50 %v, longest %v", r.nemesis.done, r.nemesis.kinds, r.nemesis.missed,
 		harness.Percentile(r.healed, 50).Round(time.Millisecond), harness.Percentile(r.healed, 100).Round(time.Millisecond))
-	r.t.Logf("requests to the store: %v; affected by faults: %+v", r.testbed.s3.Requests(), r.testbed.s3.Counts())
+	for _, store := range r.testbed.stores {
+		r.t.Logf("requests to the store %s: %v; affected by faults: %+v", store.name, store.proxy.Requests(), store.proxy.Counts())
+	}
 	r.t.Logf("%d cycles of garbage collection deleted %d keys; failed: %v", r.gc.cycles, r.gc.keys, harness.FirstN(slices.Sorted(maps.Keys(r.gc.failed)), 5))
 	r.t.Log(&harness.Stalls)
 	for kind := range r.nemesis.kinds {

@@ -1,12 +1,10 @@
 package chaos
 
 import (
-	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -22,8 +20,10 @@ import (
 type testbed struct {
 	t       testing.TB
 	cluster *harness.Cluster
-	bucket  *harness.Bucket
-	s3      *proxy.S3     // fault proxy in front of the S3 server
+	bucket  *harness.Bucket  // of the first store
+	stores  []faultyStore    // one, or one for each region
+	regions *harness.Regions // nil without regions
+	copies  copyChecker
 	mesh    *proxy.Mesh   // proxies between the nodes, and from each node to the store
 	dir     string        // holds the logs, the history and the report
 	replica *replicaStore // nil unless a fault needs it
@@ -44,8 +44,7 @@ type testbed struct {
 const (
 	// testbedSlots is the maximum number of nodes.
 	testbedSlots = 6
-	// testbedGrace and testbedDelay are the shortest GC periods that a push of a few requests survives.
-	testbedGrace = 6 * time.Second
+	// testbedDelay is the shortest gc.delay that a push of a few requests survives.
 	testbedDelay = 3 * time.Second
 	// testbedTrashKeep is chosen so that, including the leader's polling, trash sometimes expires before the grace period
 	// and sometimes after.
@@ -54,16 +53,20 @@ const (
 	testbedUploadTTL = 20 * time.Second
 )
 
+// testbedGrace returns the shortest gc.grace that a push of a few requests survives.
+func testbedGrace() time.Duration {
+	if hasRegions() {
+		return 12 * time.Second
+	}
+	return 6 * time.Second
+}
+
 // newTestbed starts a testbed and waits until the cluster is healthy.
 func newTestbed(t testing.TB, dir string, seed uint64, kinds []fault) *testbed {
 	t.Helper()
-	a := &testbed{t: t, dir: dir, bucket: harness.NewBucket(t), mesh: proxy.NewMesh(), requests: audittrail.NewRecorder()}
-	a.s3 = proxy.NewS3(proxy.S3Config{Target: strings.TrimPrefix(a.bucket.Endpoint, "http://"), Seed: seed})
-	t.Cleanup(func() {
-		if err := errors.Join(a.mesh.Close(), a.s3.Close()); err != nil {
-			t.Error(err)
-		}
-	})
+	a := &testbed{t: t, dir: dir, mesh: proxy.NewMesh(), requests: audittrail.NewRecorder()}
+	a.startStores(seed)
+	t.Cleanup(func() { harness.Must(t, a.mesh.Close()) })
 	a.security = newSecurity(t)
 	var replicaYAML string
 	if slices.ContainsFunc(kinds, func(f fault) bool { return f.replica }) {
@@ -74,22 +77,29 @@ func newTestbed(t testing.TB, dir string, seed uint64, kinds []fault) *testbed {
 	if *chaosBalanced {
 		drain = "2s" // HAProxy needs up to 1.5 s to stop using a draining node
 	}
+	var addRegions func(*harness.Cluster)
+	if hasRegionStores() {
+		addRegions = harness.AddRegions
+	}
 	a.cluster = harness.NewCluster(t, a.bucket, harness.Options{
-		InitialNodes: 4, MaxNodes: testbedSlots, DrainDelay: drain, NoAccessLog: true,
+		InitialNodes: 4, MaxNodes: testbedSlots, DrainDelay: drain, NoAccessLog: true, Regional: hasRegions(),
 		VolumeMiB: 512, TLS: true, Certificate: a.security.certificate,
 		ClusterYAML: []string{"voters: 3", "log: {size: 1MiB}", "disk: {minfree: 32MiB, ballast: 16MiB}"},
 		Env:         []string{"GOMAXPROCS=1", "REGISTRY_HTTP_PROXYPROTOCOL_TRUSTED=[127.0.0.1/32]"},
 		LogDir:      dir, DataDir: filepath.Join(dir, "data"),
-		Storage: a.storage, BeforeNodeStart: a.connect,
+		Storage: a.storage, BeforeNodeStart: a.connect, BeforeReady: addRegions,
 		ExtraYAML: a.security.yaml + harness.LoopbackEgressConfig + replicaYAML + fmt.Sprintf(
 			"gc:\n  unsafeshort: true\n  grace: %v\n  delay: %v\n  uploads: %v\n  orphans: 6s\n  schedule: never\n"+
 				"backup:\n  enabled: true\n  schedule: \"@every 10s\"\n  keep: 1\n  keepfor: 8s\n  verify: {interval: 30s}\n"+
 				"audit:\n  rotate: 5s\ntrash:\n  keep: %v\n"+
 				"cache:\n  size: 2MiB\n  minfree: 0\n", // below the working set, and too small to free cluster.disk.minfree on a full disk
-			testbedGrace, testbedDelay, testbedUploadTTL, testbedTrashKeep),
+			testbedGrace(), testbedDelay, testbedUploadTTL, testbedTrashKeep),
 	})
 	a.route()
 	a.cluster.WaitHealthy(harness.SettleTimeout)
+	if hasRegions() {
+		harness.Must(t, a.cluster.AwaitPlacement())
+	}
 	harness.Must(t, a.cluster.Nodes[0].ApplyFirstRules(accessFile))
 	a.robot = a.cluster.Nodes[0].RotateRobot("ci")
 	a.publish()

@@ -12,7 +12,6 @@ import (
 
 	"github.com/pontoon-registry/pontoon/chaos/check"
 	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
-	"github.com/pontoon-registry/pontoon/chaos/proxy"
 )
 
 // imagePool holds the images of the run. Each has one owner, which pushes and deletes it repeatedly, so the last response to
@@ -193,9 +192,12 @@ func (v *workloadClient) attempt(ctx context.Context, s *imagePool, m *poolImage
 		request{method: http.MethodPut, path: "/v2/" + m.repo + "/manifests/" + m.tag, header: contentType(harness.MediaManifest), body: m.body})
 	s.recordOutcome(m, o)
 	v.checkStatus(o, http.StatusCreated, http.StatusNotFound)
-	if o.Outcome == check.Refused && time.Since(asked) < testbedGrace*3/4 {
+	if o.Outcome == check.Refused && time.Since(asked) < testbedGrace()*3/4 {
 		v.workload.violation("I2", "push of %s:%s to %s was refused with %d, %v after its first question, though all that it names was confirmed: %.300s",
 			m.repo, m.tag, o.Node, o.Status, time.Since(asked).Round(time.Millisecond), o.Error)
+	}
+	if o.Status == http.StatusCreated && hasRegionStores() {
+		v.workload.checkTwoCopies(m, asked)
 	}
 	return o.Status == http.StatusCreated
 }
@@ -208,13 +210,13 @@ type uploading struct {
 }
 
 func (c *workload) uploading() uploading {
-	return uploading{c, time.Now(), c.testbed.s3.Counts()[string(proxy.Corrupt)].Fired}
+	return uploading{c, time.Now(), c.testbed.corruptedResponses()}
 }
 
 // allowedStatuses returns the acceptable statuses for a request of the upload. 404 is acceptable only if an S3 response was
 // corrupted meanwhile or the upload may have expired.
 func (u uploading) allowedStatuses(status int) []int {
-	if time.Since(u.began) < testbedUploadTTL-3*time.Second && u.workload.testbed.s3.Counts()[string(proxy.Corrupt)].Fired == u.damaged {
+	if time.Since(u.began) < testbedUploadTTL-3*time.Second && u.workload.testbed.corruptedResponses() == u.damaged {
 		return []int{status}
 	}
 	return []int{status, http.StatusNotFound}

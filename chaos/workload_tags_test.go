@@ -98,7 +98,7 @@ func (s *epoch) open(ctx context.Context, v *workloadClient) bool {
 			}
 			_, o := v.do(ctx, check.Operation{Class: check.PutManifest, Kind: "anchor", Repo: "anchors", Input: harness.DigestOf(anchor)},
 				request{method: http.MethodPut, path: "/v2/" + repo + "/manifests/" + harness.DigestOf(anchor), header: contentType(harness.MediaManifest), body: anchor})
-			if time.Since(asked) > testbedGrace*3/4 {
+			if time.Since(asked) > testbedGrace()*3/4 {
 				right = append(right, http.StatusNotFound) // the config may have been collected
 			}
 			v.checkStatus(o, right...)

@@ -12,21 +12,24 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
 )
 
-// TestMeasureRegions measures reads and small pushes on a non-voter in each of three regions, with a robot's token. During the
-// pushes, one client in each region pushes continuously.
+// TestMeasureRegions measures three regions that each have a voter, a non-voter and an S3 server. Clients use the non-voters,
+// with a robot's token.
 func TestMeasureRegions(t *testing.T) {
 	if !selected(t) {
 		return
 	}
 	options := harness.Options{ClusterYAML: []string{"reads: {recent: true, stale: 10m}"}}
-	c := harness.NewRegionalCluster(t, harness.NewDirectory(t), 2, options, harness.TeamRules, "ann", "ben")
+	c := harness.NewRegionalCluster(t, nil, 2, options, harness.TeamRules, "ann", "ben")
 	token := c.Client(c.Nodes[0]).Bearer(t, c.Nodes[0].RotateRobot("ci"), harness.TeamRepo)
-	var clients []*harness.Client
-	for _, n := range c.Nodes[3:] {
-		clients = append(clients, c.Client(n).WithAuth(token))
-	}
+	during := max(time.Duration(*benchScale*float64(6*time.Second)), time.Second)
+	t.Run("requests", func(t *testing.T) { measureRegionRequests(t, c, c.Clients(token), during) })
+	t.Run("layers", func(t *testing.T) { measureRegionLayers(t, c, token, during) })
+	measureRegionLoss(t, c, c.Clients(token))
+}
+
+// measureRegionRequests measures reads and small pushes. During the pushes, one client in each region pushes continuously.
+func measureRegionRequests(t *testing.T, c *harness.RegionalCluster, clients []*harness.Client, during time.Duration) {
 	image := clients[0].PushTiny(t, harness.TeamRepo, "latest")
-	during := max(time.Duration(*benchScale*float64(10*time.Second)), time.Second)
 	measure := func(what, path string, readers int) {
 		for region, trip := range []time.Duration{harness.NearTrip, harness.NearTrip, harness.FarTrip} {
 			times := readCurrent(t, clients[region], path, readers, during)
@@ -49,7 +52,7 @@ func TestMeasureRegions(t *testing.T) {
 			}
 			times = append(times, time.Since(began))
 		}
-		t.Logf("region %d, push of two blobs and a manifest, %s: p50 %v", region, phase, harness.Percentile(times, 50))
+		t.Logf("region %d, push of two blobs and a manifest (goal: 1.6s), %s: p50 %v", region, phase, harness.Percentile(times, 50))
 	}
 	for region := range clients {
 		ctx, cancel := context.WithTimeout(t.Context(), during)
