@@ -163,10 +163,8 @@ func fetchHealth(ctx context.Context, peer clusterv1.NodeServiceClient) (*cluste
 	return &clusterv1.HealthResponse{LastLog: a.GetLastLog(), LastLogTerm: a.GetTerm(), Applied: a.GetApplied()}, nil
 }
 
-// members queries all members concurrently, for at most statusTimeout.
+// members queries all members concurrently, for at most statusTimeout or distantStatusTimeout.
 func (h *memberHealth) members(ctx context.Context, leader string) []Member {
-	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
-	defer cancel()
 	book := map[string]*metav1.Node{}
 	for _, m := range h.roster.nodes() {
 		book[m.GetId()] = m
@@ -180,7 +178,15 @@ func (h *memberHealth) members(ctx context.Context, leader string) []Member {
 		if m.Node == nil {
 			m.Node = &metav1.Node{Id: string(s.ID)}
 		}
-		wg.Go(func() { h.fillMember(ctx, m) })
+		timeout := statusTimeout
+		if m.GetRegion() != book[h.id].GetRegion() {
+			timeout = distantStatusTimeout
+		}
+		wg.Go(func() {
+			ctx, cancel := context.WithTimeout(ctx, timeout)
+			defer cancel()
+			h.fillMember(ctx, m)
+		})
 	}
 	wg.Wait()
 	return members

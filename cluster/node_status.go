@@ -13,6 +13,9 @@ import (
 // statusTimeout limits a status request to one member.
 const statusTimeout = 500 * time.Millisecond
 
+// distantStatusTimeout replaces statusTimeout for a member in another region. A request on a new connection takes four round trips.
+const distantStatusTimeout = 1500 * time.Millisecond
+
 // Status is a node's view of itself and its cluster.
 type Status struct {
 	NodeID string
