@@ -56,8 +56,7 @@ func TestChaos(t *testing.T) {
 	r := newChaosRun(t)
 	defer r.abort()
 	r.start()
-	// A short run continues until it has exercised everything, which takes longer on a slow machine.
-	for r.ctx.Err() == nil && (time.Since(r.began) < r.duration || r.quick && !r.exercisedEnough() && time.Since(r.began) < quickMaxTime) {
+	for r.ctx.Err() == nil && r.needsMoreStorms() {
 		s := r.nemesis.plan.next()
 		r.nemesis.storm(r.ctx, s)
 		r.checkRecovery()
@@ -217,6 +216,13 @@ func (r *chaosRun) start() {
 		r.epochs.sweep(ctx)
 	})
 	harness.Sleep(r.ctx, calmTime)
+}
+
+// needsMoreStorms reports whether the run continues. A short run continues until it has exercised everything, which takes
+// longer on a slow machine or with regions.
+func (r *chaosRun) needsMoreStorms() bool {
+	elapsed := time.Since(r.began)
+	return elapsed < r.duration || (elapsed < quickMaxTime && !r.exercisedEnough())
 }
 
 // exercisedEnough reports whether every kind of load and at least one fault has occurred. Otherwise the run proves nothing.

@@ -56,7 +56,7 @@ const (
 // testbedGrace returns the shortest gc.grace that a push of a few requests survives.
 func testbedGrace() time.Duration {
 	if hasRegions() {
-		return 12 * time.Second
+		return 20 * time.Second
 	}
 	return 6 * time.Second
 }

@@ -88,7 +88,7 @@ func (a *Audit) checkRequests(all []*Change, asks []Ask) (_ Finding, acknowledge
 func needsNoRequest(c *Change) bool {
 	noun, _, _ := strings.Cut(c.Action, ".")
 	return c.Action == "blob.lose" || c.Action == "retention.run" ||
-		slices.Contains([]string{"node", "cluster", "gc", "snapshot", "lock"}, noun)
+		slices.Contains([]string{"node", "cluster", "region", "gc", "snapshot", "lock"}, noun)
 }
 
 // mayRepeat reports whether a is an admin call whose change may already have been made, by a recorded call with an unknown

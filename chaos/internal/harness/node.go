@@ -146,7 +146,7 @@ func (n *Node) Metric(name string) (float64, error) { return n.MetricWith(name, 
 
 // MetricWith returns the sum of the series of a metric whose labels contain a text, such as code="206".
 func (n *Node) MetricWith(name, labels string) (sum float64, err error) {
-	body, err := HTTPGet("http://"+n.DebugAddr+"/metrics", 2*time.Second)
+	body, err := HTTPGet("http://"+n.DebugAddr+"/metrics", 3*time.Second)
 	if err != nil {
 		return 0, err
 	}
