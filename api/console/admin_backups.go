@@ -76,7 +76,7 @@ func replicaSection(storage *adminv1.GetStorageResponse) element {
 	s := section{Title: tr("backup.replica"), Help: tr("backup.replica.help")}
 	details := facts{{"backup.primary", code(storage.GetPrimary())}}
 	if r == nil {
-		s.Body = []element{details, note(info, tr("backup.replica.none"))}
+		s.Body = []element{details, when(!words.HasRegionalStores(storage), note(info, tr("backup.replica.none")))}
 		return s
 	}
 	complete := tr("backup.replica.filling")

@@ -2,6 +2,7 @@ package words
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/pontoon-registry/pontoon/meta/units"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
@@ -54,4 +55,9 @@ func RegionCopies(r *adminv1.ListRegionsResponse) string {
 		return text + "; layers may have no second copy"
 	}
 	return text + "; every layer has at least two copies"
+}
+
+// HasRegionalStores reports whether a node has the regions setting, which excludes a replica.
+func HasRegionalStores(s *adminv1.GetStorageResponse) bool {
+	return slices.ContainsFunc(s.GetJobs(), func(j *adminv1.JobHealth) bool { return j.GetName() == "region-stores" })
 }

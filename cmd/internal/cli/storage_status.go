@@ -131,6 +131,10 @@ func (a *app) writeStores(w io.Writer, res *adminv1.GetStorageResponse) {
 		verb.Say(w, "swap       in progress; if it does not finish, run this command on the leader, which must have both stores")
 	}
 	r := res.GetReplica()
+	if r == nil && words.HasRegionalStores(res) {
+		verb.Say(w, "replica    none; `pontoon region list` shows the copies in other regions")
+		return
+	}
 	if r == nil {
 		verb.Say(w, "replica    none: if the primary store is lost, all layers are lost")
 		return
