@@ -23,6 +23,7 @@ type Elsewhere interface {
 // loginMethods describes how users log in to this node.
 type loginMethods struct {
 	required  bool
+	hasUser   func(string) bool
 	readUsers func() []string
 	sources   []string
 	providers Elsewhere
@@ -30,7 +31,7 @@ type loginMethods struct {
 }
 
 func (c Config) loginMethods() loginMethods {
-	l := loginMethods{required: c.Users != nil, providers: c.Elsewhere, local: c.LocalUsers}
+	l := loginMethods{required: c.Users != nil, hasUser: c.HasUser, providers: c.Elsewhere, local: c.LocalUsers}
 	if c.Users != nil {
 		l.readUsers = sync.OnceValue(c.Users)
 	}
@@ -58,13 +59,12 @@ func (l loginMethods) subjects() (out []string) {
 
 // inHtpasswd reports whether a subject matches login:htpasswd, which includes the local users.
 func (l loginMethods) inHtpasswd(subject string) bool {
-	_, found := slices.BinarySearch(l.users(), strings.TrimPrefix(subject, policy.KindUser))
+	name := strings.TrimPrefix(subject, policy.KindUser)
+	if l.hasUser != nil {
+		return l.hasUser(name)
+	}
+	_, found := slices.BinarySearch(l.users(), name)
 	return found
-}
-
-// inHtpasswd is like loginMethods.inHtpasswd, but finds a local user without reading the others.
-func (a accounts) inHtpasswd(subject string) bool {
-	return (a.required && a.state.User(subject) != nil) || a.loginMethods.inHtpasswd(subject)
 }
 
 // isUnknownSource reports whether principal names a login method that this node does not have.

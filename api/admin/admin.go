@@ -95,6 +95,8 @@ type Config struct {
 	Holds func(ctx context.Context, into *adminv1.GetCollectionResponse) error
 	// Users returns the names of the local users and of this node's htpasswd file, sorted. Nil means that the node requires no login.
 	Users func() []string
+	// HasUser reports whether Users contains a name, without reading all users. It may be nil.
+	HasUser func(name string) bool
 	// LocalUsers is nil if the node has no logins of its own.
 	LocalUsers LocalUsers
 	// Elsewhere describes the external identity providers. Nil means that there are none.

@@ -121,7 +121,7 @@ func (s *objectService) ListObjects(ctx context.Context, req *adminv1.ListObject
 			if kind < last.kind || (len(req.GetKinds()) > 0 && !slices.Contains(req.GetKinds(), kind)) {
 				continue
 			}
-			objects := reader.load(kind, cmp.Or(firstComponent(req.GetName()), req.GetProject()))
+			objects := reader.loadVisible(v.rights, kind, cmp.Or(firstComponent(req.GetName()), req.GetProject()))
 			for _, name := range slices.Sorted(maps.Keys(objects)) {
 				ref := objectRef{kind, name}
 				if ref.compare(last) <= 0 || cmp.Or(req.GetName(), name) != name {
@@ -143,6 +143,20 @@ func (s *objectService) ListObjects(ctx context.Context, req *adminv1.ListObject
 		}
 		return reader.err
 	})
+}
+
+// loadVisible is like load, but may omit the projects and members that the caller cannot review. They are most of all objects.
+func (r *objectReader) loadVisible(rights policy.Rights, kind metav1.ObjectKind, first string) map[string]*adminv1.Object {
+	patterns := rights.Reach(policy.Review)
+	inProject := kind == metav1.ObjectKind_OBJECT_KIND_PROJECT || kind == metav1.ObjectKind_OBJECT_KIND_MEMBER
+	if first != "" || !inProject || len(patterns) >= maxPartialLoads || slices.Contains(patterns, policy.Everything) {
+		return r.load(kind, first)
+	}
+	objects := map[string]*adminv1.Object{}
+	for _, pattern := range patterns {
+		maps.Copy(objects, r.load(kind, firstComponent(pattern)))
+	}
+	return objects
 }
 
 // selects reports whether the caller may see an object, and it matches the filters for project and source.

@@ -153,8 +153,7 @@ func (l loginMethods) stopReason(state meta.Access, x meta.Automation) string {
 		return reason
 	}
 	name, isUser := strings.CutPrefix(x.Creator.GetSubject(), policy.KindUser)
-	known := accounts{loginMethods: l, state: state}
-	if isUser && x.Creator.GetSource() == "" && !known.inHtpasswd(x.Creator.GetSubject()) {
+	if isUser && x.Creator.GetSource() == "" && !l.inHtpasswd(x.Creator.GetSubject()) {
 		return "the htpasswd file lacks " + name
 	}
 	return ""

@@ -79,7 +79,7 @@ func startLargeRegistry(b *testing.B, projects int) *largeRegistry {
 	l := &largeRegistry{shop: &tenant{project: "shop", marker: "till", admin: shopAdmin, extra: "library/base"}, samples: map[string]largeSample{}}
 	var auditDir string
 	l.tenantRegistry = newTenantRegistryWith(b, func(dir, settings string) *testNode {
-		settings += "projects: {personal: true}\ngc: {schedule: never}\n"
+		settings += "projects: {personal: true}\ngc: {schedule: never}\nscrub: {enabled: 'false'}\n" // the layers have no files
 		logPhase(b, "prepare the data", func() { prepareLargeData(b, dir, settings, projects) })
 		auditDir = largeAuditDir(b, filepath.Join(dir, "data"))
 		return startNode(b, dir, settings)
