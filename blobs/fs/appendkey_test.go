@@ -67,3 +67,25 @@ func TestARepeatedSegmentNeverChangesTheBytesOfAnotherWriter(t *testing.T) {
 		})
 	}
 }
+
+// A region may copy a layer while the upload's own write to that region hangs.
+func TestAnAbandonedWriterKeepsTheCopyThatReplacedItsFile(t *testing.T) {
+	ctx := t.Context()
+	s, err := Open(ctx, Config{Root: t.TempDir()})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = s.Close() }()
+	name := blobs.Name{Epoch: "e", Upload: "u", Attempt: "a"}
+	w, err := s.Writer(ctx, blobs.Attempt{Name: name, PartBase: 1, Length: 4})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := s.PutKey(ctx, name.Key(0), 4, strings.NewReader("abcd")); err != nil {
+		t.Fatal(err)
+	}
+	w.Abandon()
+	if size, err := s.Stat(ctx, name.Key(0)); size != 4 {
+		t.Errorf("the copy has %d bytes: %v", size, err)
+	}
+}

@@ -216,10 +216,22 @@ func (w *writer) fail(err error) {
 	if w.err == nil {
 		w.err = translateError(err)
 	}
-	_ = w.f.Close()    // the first error takes precedence
-	if w.synced == 0 { // never saved, so the metadata store does not reference it
+	remove := w.synced == 0 && !w.isReplaced() // never saved, so the metadata store does not reference it
+	_ = w.f.Close()                            // the first error takes precedence
+	if remove {
 		_ = w.s.dir().Remove(w.key) // on failure, the orphan sweep removes it
 	}
+}
+
+// isReplaced reports whether PutKey has published another file under the writer's key. A region does that with a committed layer
+// if the upload's own write to that region hangs.
+func (w *writer) isReplaced() bool {
+	current, err := w.s.currentInfo(w.key)
+	if err != nil || !isSealed(current) {
+		return false
+	}
+	own, err := w.f.Stat()
+	return err != nil || !os.SameFile(own, current)
 }
 
 func (w *writer) Save(context.Context) (blobs.Progress, error) {
