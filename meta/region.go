@@ -153,7 +153,7 @@ func (s RegionStores) acceptCopies(ids []uint64) (accepted []uint64, err error) 
 // isImprovedBy reports whether an upload with the given copies must replace the object of an existing blob. The blob's only
 // copy may be in a destroyed region.
 func (s RegionStores) isImprovedBy(blob *metav1.Blob, copies []uint64) bool {
-	return countAccepting(s.Holders(blob)) < safeCopies &&
+	return len(s.Holders(blob)) < safeCopies &&
 		slices.ContainsFunc(copies, func(id uint64) bool { return !s.holds(s.WithID(id), blob) })
 }
 
