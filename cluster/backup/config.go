@@ -50,6 +50,8 @@ type Config struct {
 	// Archive is the backup storage. If it is nil, the Keeper only manages the records of snapshots that were saved to
 	// files.
 	Archive blobs.Archive
+	// PartialListings is true if Archive may omit objects that still exist, as Regional does while a store fails.
+	PartialListings bool
 	// Log is archived continuously to Archive. If it is nil, only full snapshots can be restored.
 	Log Entries
 	// Owns returns nil if it can prove that no other running cluster has this cluster's identity (GC-9). Backups are

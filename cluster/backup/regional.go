@@ -34,6 +34,8 @@ type Regional struct {
 
 	// missed is set when a write has failed in an available region.
 	missed atomic.Bool
+	// equal holds the regions that Run has made equal and that have been available since. It may be nil.
+	equal atomic.Pointer[[]Region]
 }
 
 var (

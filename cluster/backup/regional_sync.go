@@ -28,14 +28,19 @@ func (a *Regional) Run(ctx context.Context, k *Keeper, keys crypt.Keys) error {
 	var due time.Time
 	var backoff time.Duration
 	health.Schedule(ctx, time.Time{}, time.Time{})
+	defer a.equal.Store(nil)
 	for pace.Wait(ctx, pollInterval) {
 		regions := a.Available(ctx)
-		appeared := slices.ContainsFunc(regions, func(r Region) bool { return !slices.ContainsFunc(known, r.is) })
+		appeared := !containsAll(known, regions)
 		missed := backoff == 0 && a.missed.Swap(false)
 		known = regions
 		if !appeared && !missed && time.Now().Before(due) {
+			if backoff == 0 {
+				a.equal.Store(&regions)
+			}
 			continue
 		}
+		a.equal.Store(nil)
 		health.Progress(ctx)
 		writing, err := a.equalize(ctx, k, keys, regions)
 		if err != nil || writing {
@@ -47,6 +52,16 @@ func (a *Regional) Run(ctx context.Context, k *Keeper, keys crypt.Keys) error {
 		health.Done(ctx, err, due)
 	}
 	return nil
+}
+
+// Pending reports whether an available region may lack objects that another has. It is true unless Run is running.
+func (a *Regional) Pending(ctx context.Context) bool {
+	equal := a.equal.Load()
+	return equal == nil || a.missed.Load() || !containsAll(*equal, a.Available(ctx))
+}
+
+func containsAll(set, regions []Region) bool {
+	return !slices.ContainsFunc(regions, func(r Region) bool { return !slices.ContainsFunc(set, r.is) })
 }
 
 // equalize copies the objects that the nearest region lacks to it, and then its objects to the others. writing is true if it

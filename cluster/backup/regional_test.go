@@ -47,7 +47,7 @@ func withRegions(t *testing.T, fn func(*testing.T, *regionalFixture)) {
 			r.faults = blobstest.NewFaultyArchive(r.store)
 		}
 		f.Regional = &Regional{Logger: newTestLogger(), Available: f.available}
-		w.cfg.Archive = f.Regional
+		w.cfg.Archive, w.cfg.PartialListings = f.Regional, true
 		k, err := New(w.cfg)
 		if err != nil {
 			w.t.Fatal(err)
@@ -167,6 +167,47 @@ func TestTheRegionsAreReadAsOneArchive(t *testing.T) {
 		_, listErr := List(ctx, f.Regional, "")
 		if putErr := f.Put(ctx, "x-y/d", nil); listErr == nil || putErr == nil {
 			t.Errorf("without any store: list: %v, put: %v", listErr, putErr)
+		}
+	})
+}
+
+func TestCopiesArePendingUntilAReturningRegionHasCaughtUp(t *testing.T) {
+	withRegions(t, func(t *testing.T, f *regionalFixture) {
+		r := &f.regions[2]
+		r.down.Store(true)
+		f.write(1)
+		time.Sleep(5 * time.Second)
+		r.faults.Set(blobstest.Fault{Action: "put", Before: blobs.ErrNoRoom})
+		r.down.Store(false)
+		for range 2 {
+			if !f.Pending(t.Context()) {
+				t.Error("no copies are pending, but a region lacks the log")
+			}
+			time.Sleep(5 * time.Second)
+		}
+		r.faults.Set()
+		time.Sleep(2 * time.Minute)
+		if f.Pending(t.Context()) {
+			t.Error("copies are still pending")
+		}
+		f.expectCurrent(2)
+	})
+}
+
+// BACKUP-5
+func TestASweepKeepsTheLogOfABackupInAnUnavailableRegion(t *testing.T) {
+	withRegions(t, func(t *testing.T, f *regionalFixture) {
+		first := f.rows()[0].GetName()
+		f.write(1)
+		time.Sleep(5 * time.Second)
+		place, _ := parseName(first + manifestName)
+		logs := logFolder(place.ClusterID, place.Incarnation)
+		segment := slices.Max(f.names(f.Regional, logs))
+		f.regions[0].down.Store(true)
+		f.check(f.Delete(t.Context(), first+manifestName)) // as if the other regions were still being filled
+		time.Sleep(25 * time.Minute)
+		if !slices.Contains(f.names(f.Regional, logs), segment) {
+			t.Errorf("%s was deleted", segment)
 		}
 	})
 }

@@ -126,6 +126,13 @@ func (k *Keeper) sweepLog(ctx context.Context, s *backupState, incarnation uint6
 			oldest, found = snapshot.Index, true
 		}
 	}
+	for _, b := range s.rows {
+		p, ok := parseName(b.GetName() + manifestName)
+		recorded := ok && p.Incarnation == incarnation && b.GetState() == metav1.BackupState_BACKUP_STATE_COMPLETE
+		if k.cfg.PartialListings && recorded && (!found || p.Index < oldest) {
+			oldest, found = p.Index, true
+		}
+	}
 	if !found && incarnation == s.incarnation {
 		return nil // The first snapshot of this incarnation has not been taken yet.
 	}

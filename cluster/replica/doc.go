@@ -37,6 +37,7 @@
 //     the marker of its region. Clients are redirected only to recorded copies.
 //   - REGION-2: a layer crosses to a region once, however many of its nodes read it meanwhile.
 //   - REGION-3: a read succeeds while any store with an intact recorded copy responds, unless it has returned wrong bytes.
+//   - REGION-4: the removal of a store advances only while all stores that accept layers are usable and have the backups.
 //
 // # Non-guarantees
 //

@@ -30,7 +30,9 @@ type RegionsConfig struct {
 	Stores map[string]Store
 	// Claim writes this cluster's ownership marker to a region's store, unless it is there.
 	Claim func(ctx context.Context, region string) error
-	Peers RegionPeers
+	// BackupsPending reports whether a usable store may lack backups or audit records that another has. Only Lead calls it.
+	BackupsPending func(context.Context) bool
+	Peers          RegionPeers
 	// Cache returns the cache whose disk holds a layer while it is copied. It is not called before Run.
 	Cache func() *cache.Cache
 	// BytesPerSecond limits the rate at which this node copies the layers of a fill or repair. 0 means no limit.

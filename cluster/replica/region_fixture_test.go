@@ -39,6 +39,8 @@ type testRegions struct {
 	regions map[string]*testRegion
 	nodes   map[string]*Regions
 	stops   map[string]func()
+
+	backupsPending atomic.Bool
 }
 
 // withRegions runs a test in simulated time. No store is added yet, eu has the layers, and the first node leads.
@@ -85,6 +87,7 @@ func (c *testRegions) newNode(name string, transit int64) *Regions {
 	return NewRegions(RegionsConfig{
 		Ledger: c, StoreName: primaryName, Home: home, Stores: stores, Claim: c.claim, Peers: testPeers{c, name},
 		Cache: func() *cache.Cache { return disk }, Log: discard,
+		BackupsPending: func(context.Context) bool { return c.backupsPending.Load() },
 	})
 }
 

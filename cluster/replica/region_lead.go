@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -160,9 +161,11 @@ func (r *Regions) claimLostStores(ctx context.Context) (failures error) {
 func (r *Regions) scan(ctx context.Context) error {
 	for {
 		var steps []*metav1.Command
+		paused := r.removalMustWait(ctx)
 		err := r.localView(ctx, func(v *meta.View) error {
 			for _, row := range v.RegionStores().GetStores() {
-				if v.CanScanRegion(row) {
+				waits := paused && row.GetState() == metav1.RegionStoreState_REGION_STORE_STATE_DRAINING
+				if !waits && v.CanScanRegion(row) {
 					steps = append(steps, r.change(row.GetRegion(), 0, metav1.RegionStoreStep_REGION_STORE_STEP_SCAN))
 				}
 			}
@@ -176,4 +179,11 @@ func (r *Regions) scan(ctx context.Context) error {
 		}
 		health.Progress(ctx)
 	}
+}
+
+// removalMustWait reports whether a draining store may be needed although its layers have other recorded copies (REGION-4). A store
+// that is unusable may be destroyed. Check and the job that copies the backups report the causes.
+func (r *Regions) removalMustWait(ctx context.Context) bool {
+	isUncertain := func(s RegionStore) bool { return errors.Is(s.Err, errNotProbed) || (s.accepts() && s.Err != nil) }
+	return slices.ContainsFunc(r.Stores(ctx), isUncertain) || r.cfg.BackupsPending(ctx)
 }

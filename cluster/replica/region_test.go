@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -178,4 +179,31 @@ func TestTwoRegionsCannotShareAStore(t *testing.T) {
 			t.Error(err)
 		}
 	})
+}
+
+// REGION-4
+func TestARemovalWaitsForTheOtherStoresAndTheBackups(t *testing.T) {
+	for name, obstacle := range map[string]func(*testRegions) *atomic.Bool{
+		"store":   func(c *testRegions) *atomic.Bool { return &c.regions["ap"].silent },
+		"backups": func(c *testRegions) *atomic.Bool { return &c.backupsPending },
+	} {
+		t.Run(name, func(t *testing.T) {
+			withRegions(t, testTransit, "eu1", func(t *testing.T, c *testRegions) {
+				c.push(10)
+				c.addAll()
+				obstacle(c).Store(true)
+				time.Sleep(untilCopied)
+				c.must(`change_region_store {region: "us" step: REGION_STORE_STEP_REMOVE}`)
+				time.Sleep(untilCopied)
+				if c.stores().Named("us") == nil {
+					t.Fatal("the store was removed too early")
+				}
+				obstacle(c).Store(false)
+				time.Sleep(untilCopied)
+				if c.stores().Named("us") != nil {
+					t.Errorf("the store is not removed: %v", c.stores())
+				}
+			})
+		})
+	}
 }

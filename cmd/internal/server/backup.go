@@ -73,6 +73,7 @@ func (r *registry) openBackups(ctx context.Context) error {
 		probed := withWriteProbe(location.archive, r.gc.checkOwnerWithAdvice, r.log)
 		c.Archive, c.Owns = r.faults.Archive(r.backup.decrypted(probed)), r.gc.checkOwner
 		c.Archive = r.guardBackups(c.Archive)
+		_, c.PartialListings = location.archive.(*backup.Regional)
 		r.log.Info("backups are written to "+location.description,
 			"schedule", backupConfig.Schedule, "log", backupConfig.Log, "encrypted", keys.Encrypts())
 		r.addNodeJob(untilShutdown, "backup-key", r.backup.watchKey)

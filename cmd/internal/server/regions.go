@@ -59,6 +59,7 @@ func (r *registry) openRegions(context.Context) error {
 		Home:           home.Name,
 		Stores:         stores,
 		Claim:          func(ctx context.Context, region string) error { return r.gc.claimStore(ctx, r.regionStores[region]) },
+		BackupsPending: r.backupCopiesPending,
 		Peers:          regionPeers{r.node},
 		Cache:          func() *cache.Cache { return r.cache },
 		BytesPerSecond: home.Bandwidth,

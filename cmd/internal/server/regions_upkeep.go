@@ -116,3 +116,9 @@ func (r *registry) openRegionalArchive(home blobs.Archive) blobs.Archive {
 	addLeaderJob(r.node, "region-backups", func(ctx context.Context) error { return archive.Run(ctx, r.backup.job, r.backup.keys) })
 	return archive
 }
+
+// backupCopiesPending implements replica.RegionsConfig.BackupsPending.
+func (r *registry) backupCopiesPending(ctx context.Context) bool {
+	archive, regional := r.backup.archive.(*backup.Regional)
+	return regional && archive.Pending(ctx)
+}
