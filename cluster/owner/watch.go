@@ -86,6 +86,8 @@ type Cluster struct {
 	// Regional decides instead of the layers and the other members if the cluster has regional stores. marked is true if the store
 	// has the cluster's marker. problem is empty for the right store. It may be nil.
 	Regional func(ctx context.Context, marked bool) (decided bool, problem string)
+	// RegionAdvice follows the problem of a store without a marker, which may be a regional store that has not been added.
+	RegionAdvice string
 	// Misplaced is called for a store without the cluster's marker, and returns an error if it is in the wrong role. mayReplace is
 	// true if an operator may still make it the primary store. It may be nil.
 	Misplaced func(context.Context) (mayReplace bool, err error)
@@ -374,6 +376,9 @@ func (w *Watch) compareWithPeers(ctx context.Context, ours []string, local Sight
 	}
 	if result.problem != "" {
 		result.problem += ": " + w.store.Load().Ask
+		if local.owner == "" {
+			result.problem += w.cluster.RegionAdvice
+		}
 	}
 	if result.alone && local.owner == "" && !w.isOutdated(ctx) { // Never suggest taking over another cluster's store.
 		result.problem += newStoreAdvice

@@ -108,7 +108,7 @@ func (c *Config) checkRegions(p *parser) {
 		p.problem(regionsPath, "does not name the region of the storage section (%s): add an entry that has only a name, "+
 			"or remove storage.%s if that store is no longer used", c.Storage.Place(), c.Storage.Driver)
 	}
-	if !slices.Contains(names, c.Cluster.Region) {
+	if !slices.Contains(names, c.Cluster.Region) && !slices.Contains(names, "") { // A missing name has its own message.
 		p.problem("cluster.region", "is %s, but it selects this node's store from regions: set it to one of %s",
 			cmp.Or(c.Cluster.Region, "missing"), strings.Join(names, ", "))
 	}

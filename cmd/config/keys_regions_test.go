@@ -106,3 +106,10 @@ func TestInvalidRegionsAreRejected(t *testing.T) {
 		}
 	}
 }
+
+func TestAListOfRegionNamesDoesNotBlameTheRegionOfTheNode(t *testing.T) {
+	_, err := Parse("config.yml", []byte("version: 0.1\ncluster: {region: eu}\nregions: [eu, us]\n"), Host{Name: "h"})
+	if err == nil || strings.Contains(err.Error(), "cluster.region") {
+		t.Errorf("got %v", err)
+	}
+}

@@ -56,7 +56,8 @@ func (a *app) showRegions(ctx context.Context, timeout time.Duration) error {
 				return err
 			}
 			return errors.Join(a.show(res, text), connect.NewError(connect.CodeDeadlineExceeded,
-				fmt.Errorf("not every store is filled and usable after %v; copying continues", timeout)))
+				fmt.Errorf("not every store is filled and usable after %v: wait again, "+
+					"or check `pontoon status` for unusable stores and stopped nodes", timeout)))
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}

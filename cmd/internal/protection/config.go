@@ -34,7 +34,9 @@ type Config struct {
 	Keys    crypt.Keys
 	// Primary is nil if backups are off. Replica is nil without a replica.
 	Primary, Replica *Site
-	Logger           *slog.Logger
+	// PrimaryName is the name of Primary's store in messages. The default is "the primary store".
+	PrimaryName string
+	Logger      *slog.Logger
 }
 
 // Site is a store with its backups.

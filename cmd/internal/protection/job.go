@@ -1,6 +1,7 @@
 package protection
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -84,7 +85,7 @@ func New(cfg Config) *Job {
 			&check{backups, backupAdvice, s, j.verifyBackup, j.probeBackup, initial},
 			&check{layers, layerAdvice, s, j.verifyLayers, j.probeLayers, initial})
 	}
-	add(cfg.Primary, "the latest backup", "the primary store")
+	add(cfg.Primary, "the latest backup", cmp.Or(cfg.PrimaryName, "the primary store"))
 	add(cfg.Replica, "the replica's backup", "the replica's layers")
 	return j
 }

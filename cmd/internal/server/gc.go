@@ -80,7 +80,7 @@ func (r *registry) openGC(context.Context) (err error) {
 		return err
 	}
 	roleProblem := func() string { return r.roles.state.Load().problem }
-	r.storeIdentity = newStoreIdentity(r.store, r.node, r.ledger, r.gc.mark.Prove, roleProblem, r.checkHomeStore, r.log)
+	r.storeIdentity = newStoreIdentity(r.store, r.node, r.ledger, r.gc.mark.Prove, roleProblem, r.checkHomeStore, r.regionAdvice(), r.log)
 	r.gc.storeIdentity, r.gc.pause = r.storeIdentity, r.pause()
 	for _, s := range r.roles.stores {
 		if s != nil {

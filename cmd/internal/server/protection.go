@@ -63,7 +63,7 @@ func (r *registry) runVerification(ctx context.Context, a roleAssignment) error 
 		c.Log = r.node
 	}
 	if r.backup.archive != nil {
-		c.Primary = r.primarySite(a)
+		c.Primary, c.PrimaryName = r.primarySite(a), r.primaryName()
 	}
 	if r.hasReplica() {
 		c.Replica = r.replicaSite(a)
@@ -134,7 +134,7 @@ func (r *registry) archivedLog() (backup.Archived, error) {
 	archived := r.backup.job.Archived()
 	switch {
 	case r.storeIdentity.Right() != nil:
-		return archived, errors.New("the primary store is missing, has lost data or is the wrong one")
+		return archived, errors.New(r.primaryName() + " is missing, has lost data or is the wrong one")
 	case r.roles.incomplete.Load():
 		return archived, fmt.Errorf("%w: the stores are being swapped", protection.ErrPending)
 	case r.cfg.Backup.Log && archived.Time.IsZero():
@@ -157,7 +157,7 @@ func (r *registry) backupLag(ctx context.Context) (time.Duration, error) {
 		return 0, err
 	}
 	if r.storeIdentity.Complete() != nil {
-		return 0, errors.New("the primary store lacks layers")
+		return 0, errors.New(r.primaryName() + " lacks layers")
 	}
 	if r.scrubSummary(ctx).Unreadable {
 		return 0, errors.New("the scrub cannot read some layers")

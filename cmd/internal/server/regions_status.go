@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"strings"
 	"time"
 
 	"github.com/pontoon-registry/pontoon/api/metrics"
@@ -53,6 +54,26 @@ func (r *registry) readRegions(ctx context.Context) (report protection.Regions, 
 		return err
 	})
 	return report, err
+}
+
+// regionAdvice returns owner.Cluster.RegionAdvice.
+func (r *registry) regionAdvice() string {
+	if len(r.cfg.Regions) <= 1 {
+		return ""
+	}
+	var names []string
+	for _, c := range r.cfg.Regions {
+		names = append(names, c.Name)
+	}
+	return " If this is the store of a new region, run `pontoon region add " + strings.Join(names, " ") + "`."
+}
+
+// primaryName returns the name of this node's store in messages, which can be read in any region.
+func (r *registry) primaryName() string {
+	if len(r.cfg.Regions) == 0 {
+		return "the primary store"
+	}
+	return "the store of region " + r.cfg.Cluster.Region
 }
 
 // RegionStatus implements admin.Regions.

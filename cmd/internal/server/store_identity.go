@@ -27,7 +27,7 @@ const peerStoreTimeout = 3 * time.Second
 // example, an unmounted directory or a mistyped bucket name. Call it before the node runs.
 func newStoreIdentity(
 	s *store, n *cluster.Node, ledger meta.Ledger, markable func(context.Context) error, moved func() string,
-	regional func(ctx context.Context, marked bool) (bool, string), log *slog.Logger,
+	regional func(ctx context.Context, marked bool) (bool, string), regionAdvice string, log *slog.Logger,
 ) *owner.Watch {
 	c := owner.Cluster{
 		Ours: func() ([]string, error) { return owner.Ours(n) },
@@ -38,7 +38,7 @@ func newStoreIdentity(
 			}
 			return layers, err
 		},
-		Markable: markable, Moved: moved, Regional: regional,
+		Markable: markable, Moved: moved, Regional: regional, RegionAdvice: regionAdvice,
 		Misplaced: func(ctx context.Context) (bool, error) {
 			return s.roles == nil, s.checkNotExchanged(ctx, n.ClusterID())
 		},
