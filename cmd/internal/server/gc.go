@@ -249,6 +249,9 @@ func (g *garbageCollection) status() *adminv1.StoreStatus {
 	out := &adminv1.StoreStatus{Reclaimable: s.kept().GetBytes(), Findings: int32(len(s.findings))}
 	if reason := g.wrongStoreReason(); reason != "" {
 		out.Known, out.Problem = true, "this node uses a different store than the cluster" // the same-store check has details
+		if len(g.regionMarks) > 1 {
+			out.Problem = "this node cannot use its region's store; the usable stores of added regions are still collected"
+		}
 	} else if mark := g.mark.Last(); mark != nil {
 		out.Known, out.Owned, out.Problem = true, mark.Held == nil, mark.Problem()
 	}
