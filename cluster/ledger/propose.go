@@ -31,7 +31,7 @@ type proposer struct {
 	origin *origin
 	// local and forward are the queues of the committer and the forwarder.
 	local, forward *queue
-	// registering admits one goroutine at a time to register the origin.
+	// registering admits one goroutine at a time to register the origin. The others wait for half of Hold.
 	registering chan struct{}
 }
 
@@ -191,6 +191,8 @@ func (p *proposer) register(ctx context.Context) error {
 	select {
 	case p.registering <- struct{}{}:
 		defer func() { <-p.registering }()
+	case <-time.After(p.Hold / 2):
+		// Register concurrently. Under steady load, each command would otherwise get its turn too late for a distant leader's response.
 	case <-ctx.Done():
 		return refusal.Unavailable("register this node's origin: waiting for another command that is registering it: %v",
 			context.Cause(ctx))
