@@ -57,11 +57,12 @@ func destroyRegion(_ context.Context, a *testbed, rng *rand.Rand) (func(context.
 		})
 		rebuild()
 		for _, n := range nodes {
-			a.cluster.Restart(n)
+			a.cluster.WriteConfig(n)
 		}
+		startErr := startAll(nodes)(ctx)
 		survivor.WaitFilled()
 		a.copies.endLoss()
-		return errors.Join(pushErr, declareErr, a.waitHealthy())
+		return errors.Join(pushErr, declareErr, startErr, a.waitHealthy())
 	}
 	return heal, name, nil
 }
