@@ -31,6 +31,8 @@ type Regional struct {
 	// Available returns the regions whose stores respond, nearest first. It must not send a request.
 	Available func(context.Context) []Region
 	Logger    *slog.Logger
+	// CompleteListings makes List fail if any available region fails. A restore would otherwise miss the newest backup.
+	CompleteListings bool
 
 	// missed is set when a write has failed in an available region.
 	missed atomic.Bool
@@ -187,15 +189,27 @@ func (a *Regional) List(ctx context.Context, prefix, after string) iter.Seq2[blo
 				return
 			}
 		}
-		var failed error
-		for _, l := range listings {
-			if l.err == nil && ctx.Err() == nil {
-				return
-			}
-			failed = errors.Join(failed, l.err)
+		if err := cmp.Or(context.Cause(ctx), a.listingError(listings)); err != nil {
+			yield(blobs.Object{}, err)
 		}
-		yield(blobs.Object{}, cmp.Or(context.Cause(ctx), failed, errNoRegion))
 	}
+}
+
+// listingError returns the error of listings that have ended.
+func (a *Regional) listingError(listings []*regionListing) (failed error) {
+	if len(listings) == 0 {
+		return errNoRegion
+	}
+	for _, l := range listings {
+		if l.err == nil && !a.CompleteListings {
+			return nil
+		}
+		failed = errors.Join(failed, l.err)
+	}
+	if failed != nil && a.CompleteListings {
+		return fmt.Errorf("%w; try again, or remove the region from the regions setting", failed)
+	}
+	return failed
 }
 
 // nextListed advances the listings that are at the key last, and returns the lowest object, or the zero value at the end.

@@ -211,3 +211,19 @@ func TestASweepKeepsTheLogOfABackupInAnUnavailableRegion(t *testing.T) {
 		}
 	})
 }
+
+func TestACompleteListingNeedsEveryAvailableRegion(t *testing.T) {
+	failing := blobstest.NewFaultyArchive(mem.New(0).Archive())
+	failing.Set(blobstest.Fault{Action: "list", Before: blobs.ErrUnavailable})
+	regions := []Region{{Name: "a", Archive: mem.New(0).Archive()}, {Name: "b", Archive: failing}}
+	for complete, want := range map[bool]error{false: nil, true: blobs.ErrUnavailable} {
+		archive := &Regional{Available: func(context.Context) []Region { return regions }, CompleteListings: complete}
+		var got error
+		for _, err := range archive.List(t.Context(), auditPrefix, "") {
+			got = err
+		}
+		if !errors.Is(got, want) {
+			t.Errorf("CompleteListings is %t: got %v, expected %v", complete, got, want)
+		}
+	}
+}

@@ -71,6 +71,10 @@ func (o *OfflineRegions) Close() (err error) {
 func (b StoredBackups) withOtherRegions(ctx context.Context, c *config.Config) StoredBackups {
 	others := OpenOtherRegions(ctx, c)
 	all := slices.Insert(others.archives, 0, undeletableRegion(c.Cluster.Region, b.Archive))
-	union := &backup.Regional{Available: func(context.Context) []backup.Region { return all }, Logger: slog.New(slog.DiscardHandler)}
+	union := &backup.Regional{
+		Available:        func(context.Context) []backup.Region { return all },
+		Logger:           slog.New(slog.DiscardHandler),
+		CompleteListings: true,
+	}
 	return StoredBackups{union, b.Objects, func() error { return errors.Join(b.Close(), others.Close()) }}
 }
