@@ -41,6 +41,8 @@ var storeStates = map[metav1.RegionStoreState]string{
 type ConfiguredStore struct {
 	Location string
 	Err      error
+	// NodesDown is true if the region has members, and none of them responds.
+	NodesDown bool
 }
 
 // Regions is one node's report on the regional stores.
@@ -77,6 +79,10 @@ func ReadRegions(v *meta.View, configured map[string]ConfiguredStore, now time.T
 		r.Stores = append(r.Stores, store)
 		if row != nil && store.GetProblem() == "" {
 			usable = append(usable, row)
+		}
+		if configured[name].NodesDown && row.GetState() == metav1.RegionStoreState_REGION_STORE_STATE_FILLING {
+			r.addProblem("start a node in that region, or remove its members",
+				"the store of region %s is not being filled, because no node of the region responds", name)
 		}
 		if err := r.checkProgress(v, row, now); err != nil {
 			return Regions{}, err

@@ -70,7 +70,7 @@ func TestLossOfARegionIncludesItsLayers(t *testing.T) {
 	f.check("continue", 0, "")
 	f.check("continue", time.Hour, "region b is more than 15 minutes behind, and lacks 1 layer")
 
-	f.stores["c"] = ConfiguredStore{"c", errors.New("no response")}
+	f.stores["c"] = ConfiguredStore{Location: "c", Err: errors.New("no response")}
 	f.check("no second copy of 1 layer", 0, "")
 	f.copyAll("b")
 	f.check("pushes would stop", 0, "")
@@ -85,6 +85,9 @@ func TestLossOfARegionIncludesItsLayers(t *testing.T) {
 	f.check("may have no second copy", 0, "") // The queues are empty before the scans.
 	f.change("b", "SCAN")
 	f.check("no second copy of 1 layer", time.Hour, "")
+	f.stores["b"] = ConfiguredStore{Location: "b", NodesDown: true}
+	f.check("no second copy of 1 layer", 0, "region b is not being filled")
+	f.stores["b"] = ConfiguredStore{Location: "b"}
 	f.copyAll("b")
 	f.check("continue", 0, "")
 }

@@ -47,7 +47,9 @@ func (r *registry) readRegions(ctx context.Context) (report protection.Regions, 
 		}
 	}
 	for _, c := range r.cfg.Regions {
-		configured[c.Name] = protection.ConfiguredStore{Location: c.Storage.Place(), Err: errs[c.Name]}
+		live, hasMembers := regionPeers{r.node}.Nodes(c.Name)
+		down := hasMembers && len(live) == 0 && c.Name != r.cfg.Cluster.Region
+		configured[c.Name] = protection.ConfiguredStore{Location: c.Storage.Place(), Err: errs[c.Name], NodesDown: down}
 	}
 	err = r.node.View(ctx, meta.Read{Local: true}, func(v *meta.View) (err error) {
 		report, err = protection.ReadRegions(v, configured, time.Now())
