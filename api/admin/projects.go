@@ -3,8 +3,12 @@ package admin
 import (
 	"cmp"
 	"context"
+	"errors"
+	"fmt"
 	"slices"
 	"time"
+
+	"golang.org/x/sync/semaphore"
 
 	"github.com/pontoon-registry/pontoon/meta"
 	"github.com/pontoon-registry/pontoon/meta/policy"
@@ -136,8 +140,41 @@ type nameHistory struct {
 }
 
 func newNameHistory(c Config) *nameHistory {
-	log, _ := c.Audit.(ProjectHistory)
+	log, ok := c.Audit.(ProjectHistory)
+	if !ok && c.Audit != nil {
+		log = searchedHistory{c.Audit, semaphore.NewWeighted(1)}
+	}
 	return &nameHistory{c.Ledger, log}
+}
+
+// searchedHistory is the ProjectHistory of an Audit that has none. It runs one search at a time, because a node rejects searches
+// above a small limit.
+type searchedHistory struct {
+	log  Audit
+	turn *semaphore.Weighted
+}
+
+// HadRepositories implements ProjectHistory.
+func (h searchedHistory) HadRepositories(ctx context.Context, project string, since time.Time) (bool, error) {
+	if err := h.turn.Acquire(ctx, 1); err != nil {
+		return false, err
+	}
+	defer h.turn.Release(1)
+	found := errors.New("found")
+	q := &adminv1.SearchAuditRequest{Repository: policy.ProjectPattern(project), Action: "repository", Outcome: "accepted"}
+	if !since.IsZero() {
+		q.Since = timestampOf(since.UnixNano())
+	}
+	err := h.log.Search(ctx, q, func(res *adminv1.SearchAuditResponse) error {
+		if len(res.GetRecords()) > 0 {
+			return found
+		}
+		return nil
+	})
+	if err == nil || errors.Is(err, found) {
+		return err != nil, nil
+	}
+	return false, fmt.Errorf("search the audit log for the name %s: %w", project, err)
 }
 
 // hadRepositories reports whether the audit log records a repository of the project. Denied requests do not count, because anybody

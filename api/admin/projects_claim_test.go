@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/policy"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 	auditv1 "github.com/pontoon-registry/pontoon/proto/pontoon/audit/v1"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
@@ -73,6 +74,14 @@ func TestOwnerOfARobotReservesEachOfItsProjects(t *testing.T) {
 	f.want("root", "CreateRobot", "{'name':'both','role':'viewer','repositories':['one/**','two/**']}")
 	f.want("root", "ApplyPolicy", rulesOf(fixtureRules))
 	f.want("dev", "CreateProject", "{'project':'two'}", "aborted", "this name is taken")
+}
+
+func TestUsedNamesAreFoundInAnAuditLogWithoutProjectHistory(t *testing.T) {
+	f, log := newProjectFixture(t)
+	log.records = []*auditv1.Record{{Repository: "audited/app", Outcome: "accepted"}}
+	f.serve(func(c *Config) { c.ProjectCreators, c.Audit = []string{policy.Everybody}, struct{ Audit }{log} })
+	f.want("dev", "CreateProject", "{'project':'audited'}", "aborted", "this name is taken")
+	f.want("dev", "CreateProject", "{'project':'unused'}")
 }
 
 func TestLaterProjectDoesNotSeeEarlierAccessRules(t *testing.T) {
