@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"connectrpc.com/connect"
+	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
@@ -24,12 +25,16 @@ type Audit interface {
 	Verify(ctx context.Context, send func(*adminv1.VerifyAuditResponse) error) error
 }
 
-// ProjectHistory is the optional part of Audit that keeps users from claiming the names of deleted repositories.
+// ProjectHistory is the optional part of Audit that keeps users from claiming the names of deleted repositories. Without it,
+// the log is searched for each name.
 type ProjectHistory interface {
 	// HadRepositories reports whether a repository of the project was created, changed or deleted since a time. Logins call it, so
 	// its cost must not grow with the log.
 	HadRepositories(ctx context.Context, project string, since time.Time) (bool, error)
 }
+
+// auditKeepAlive is the time without messages after which SearchAudit passes on an empty message.
+const auditKeepAlive = 2 * time.Second
 
 // auditService implements AuditService.
 type auditService struct {
@@ -78,10 +83,16 @@ func (a auditService) searchAsCaller(
 	if err := restrict(&adminv1.SearchAuditResponse{}); err != nil {
 		return err
 	}
+	var sent time.Time
 	return a.log.Search(ctx, q, func(out *adminv1.SearchAuditResponse) error {
 		if err := restrict(out); err != nil {
 			return err
 		}
+		// The number of empty messages would reveal whether a hidden record matches the filters.
+		if proto.Size(out) == 0 && time.Since(sent) < auditKeepAlive {
+			return nil
+		}
+		sent = time.Now()
 		return send(out)
 	})
 }
