@@ -5210,7 +5210,7 @@ components:
           type: string
         kind:
           type: string
-          description: One of unrecorded, unfounded, dangling, body, counter, key, missing, size, lost or orphan. Package cluster/gc defines them.
+          description: One of unrecorded, unfounded, dangling, body, counter, key, missing, size, lost, orphan or unchecked. Package cluster/gc defines them.
         manifest:
           type: string
         repository:
