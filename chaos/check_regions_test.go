@@ -84,7 +84,8 @@ func (r *chaosRun) checkCopiesKept(m *poolImage, before, after []harness.Copy, s
 		}
 		r.workload.countCheck("I22")
 		if !slices.Contains(after, c) {
-			r.workload.violation("I22", "%s was deleted from %s, although %s:%s needs it", c.Key, harness.RegionName(c.Region), m.repo, m.tag)
+			r.workload.violation("I22", "%s was deleted from %s, although %s:%s needs it",
+				c.Key, harness.RegionName(c.Region), m.repo, m.tag)
 		}
 	}
 }

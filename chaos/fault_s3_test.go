@@ -70,7 +70,8 @@ func (s faultyStore) arm(detail string, rules ...proxy.Rule) (func(context.Conte
 
 // staleListings makes all listings return old results. Garbage collection finds orphaned keys by listing.
 func staleListings(_ context.Context, a *testbed, rng *rand.Rand) (func(context.Context) error, string, error) {
-	return a.drawStore(rng).arm("lists", proxy.Rule{Name: string(proxy.Stale), Operations: proxy.Lists(), Effect: proxy.Effect{Do: proxy.Stale}})
+	return a.drawStore(rng).arm("lists",
+		proxy.Rule{Name: string(proxy.Stale), Operations: proxy.Lists(), Effect: proxy.Effect{Do: proxy.Stale}})
 }
 
 // outageOfStore makes the store hang or reject requests, for all nodes.

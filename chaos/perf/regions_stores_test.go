@@ -82,7 +82,8 @@ func measureRegionLoss(t *testing.T, c *harness.RegionalCluster, clients []*harn
 	destroyed := time.Now()
 	c.Destroy(c.Cluster, 0)
 	for _, region := range []int{1, 2} {
-		t.Logf("region %d, longest wait for a complete push after region 0 was destroyed (goal: 10s): %v", region, pushers.Await(region, destroyed))
+		t.Logf("region %d, longest wait for a complete push after region 0 was destroyed (goal: 10s): %v",
+			region, pushers.Await(region, destroyed))
 	}
 	pushers.Stop()
 	pushers.Verify(clients[1:]...)
