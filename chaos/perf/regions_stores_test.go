@@ -12,10 +12,13 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/internal/loadgen"
 )
 
-// measureRegionLayers counts how often a layer crosses to each region. It then pulls a layer of region 0 in the farthest region,
+// measureRegionLayers counts how often a layer crosses to each region. It then pulls layers of region 0 in the farthest region,
 // alternating with a cluster that has the same settings, one store and no delays.
 func measureRegionLayers(t *testing.T, c *harness.RegionalCluster, token string, during time.Duration) {
-	layer := loadgen.PushAndPullEverywhere(t, c, token, 0, 32*harness.MiB)
+	layers := [][]byte{ // The round trip of a current read matters less for a larger layer.
+		loadgen.PushAndPullEverywhere(t, c, token, 0, 32*harness.MiB),
+		loadgen.PushAndPullEverywhere(t, c, token, 0, 256*harness.MiB),
+	}
 	loadgen.PushAndPullEverywhere(t, c, token, 2, 4*harness.MiB)
 
 	single := harness.NewAuthCluster(t, harness.NewBucket(t), harness.Options{InitialNodes: 4, NoBalancer: true,
@@ -24,19 +27,22 @@ func measureRegionLayers(t *testing.T, c *harness.RegionalCluster, token string,
 	_, followers := single.Roles()
 	baseline := c.Client(followers[0])
 	baseline = baseline.WithAuth(baseline.Bearer(t, followers[0].RotateRobot("ci"), harness.TeamRepo))
-	_, err := harness.PushLayers(t.Context(), baseline, harness.TeamRepo, "layer", "", layer)
+	_, err := harness.PushLayers(t.Context(), baseline, harness.TeamRepo, "layer", "", layers...)
 	harness.Must(t, err)
 
 	const rounds = 5
-	far, path := c.Clients(token)[2], "/v2/"+harness.TeamRepo+"/blobs/"+harness.DigestOf(layer)
+	far := c.Clients(token)[2]
 	compare := func(mode string) {
-		var regional, alone float64
-		for range rounds {
-			regional += pullRate(t, far, path, during/rounds) / rounds
-			alone += pullRate(t, baseline, path, during/rounds) / rounds
+		for _, layer := range layers {
+			path := "/v2/" + harness.TeamRepo + "/blobs/" + harness.DigestOf(layer)
+			var regional, alone float64
+			for range rounds {
+				regional += pullRate(t, far, path, during/rounds) / rounds
+				alone += pullRate(t, baseline, path, during/rounds) / rounds
+			}
+			t.Logf("4 clients pull a local layer of %d MiB, %s reads: %.0f MB/s, %.2f of a single region's %.0f MB/s (goal: 0.9)",
+				len(layer)/harness.MiB, mode, regional, regional/alone, alone)
 		}
-		t.Logf("4 clients pull a local layer, %s reads: %.0f MB/s, %.2f of a single region's %.0f MB/s (goal: 0.9)",
-			mode, regional, regional/alone, alone)
 	}
 	compare("recent")
 	for _, n := range []*harness.Node{c.Nodes[len(c.Nodes)-1], followers[0]} {
