@@ -77,6 +77,14 @@ func New(below blobs.Store, memory Memory, bound int64) blobs.Store {
 	return newStore(below, memory, bound, rangeSize)
 }
 
+// Without returns the underlying store of a Store from New. It returns any other Store unchanged.
+func Without(s blobs.Store) blobs.Store {
+	if decorated, ok := s.(*store); ok {
+		return decorated.Store
+	}
+	return s
+}
+
 func newStore(below blobs.Store, memory Memory, bound, size int64) *store {
 	s := &store{Store: below, memory: memory, size: size, free: int(bound / size)}
 	s.buffers.New = func() any { return new(make([]byte, size)) }

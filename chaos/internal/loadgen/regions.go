@@ -35,7 +35,8 @@ func PushAndPullEverywhere(t *testing.T, c *harness.RegionalCluster, authorizati
 			want = 0
 		}
 		t.Logf("a layer of %d MiB from region %d entered region %d %.2f times", size/harness.MiB, origin, region, crossings)
-		if crossings < want || crossings > want+0.25 {
+		overhead := min(0.25, 0.01+harness.MiB/float64(size)) // of headers and probes
+		if crossings < want || crossings > want+overhead {
 			t.Errorf("the layer must enter region %d %v times", region, want)
 		}
 	}

@@ -90,7 +90,7 @@ func TestALargeLayerIsCopiedDuringItsUpload(t *testing.T) {
 		for region, after := range c.BytesInto() {
 			crossings := float64(after-before[region]) / size
 			t.Logf("%s: the layer entered region %d %.2f times", method, region, crossings)
-			if crossings > float64(min(region, 1))+0.25 {
+			if crossings > float64(min(region, 1))+0.04 { // headers and probes count too
 				t.Error("that is too often")
 			}
 		}

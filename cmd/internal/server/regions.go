@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/pontoon-registry/pontoon/api/oci"
+	"github.com/pontoon-registry/pontoon/blobs/ahead"
 	"github.com/pontoon-registry/pontoon/blobs/cache"
 	"github.com/pontoon-registry/pontoon/cluster"
 	"github.com/pontoon-registry/pontoon/cluster/replica"
@@ -27,6 +28,7 @@ func (r *registry) openRegionStores(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
+		s.blobs = ahead.Without(s.blobs) // Read-ahead discards bytes, and traffic between regions is charged.
 		r.regionStores[c.Name] = s
 	}
 	return nil
