@@ -62,6 +62,7 @@ require:
   - {name: signed, repositories: team/**, tags: prod-*, signed_by: [release, acme], pulls: refuse}
 gates:
   - {name: sound, repositories: bank/**, tags: prod-*, severity: high, ignore_unfixed: true, grace: 7d, unscanned: deny, project_exemptions: deny}
+  - {name: pulled, repositories: bank/**, tags: test-*, severity: high, pushes: allow, pulls: deny}
 `,
 	"team-policy.yml": `signers: [{name: own, key: KEYS/cosign.pub}]
 require: [{name: own, tags: own-*, signed_by_all: own}]
@@ -134,6 +135,8 @@ func TestAnExportRecreatesTheRegistry(t *testing.T) {
 	}
 
 	s.apply(second, exported, "--yes")
+	s.pushDescribed(second)
+	s.apply(second, exported, "--yes")
 	if again := second.MustCLI("export"); again != exported {
 		t.Fatalf("the first export is\n%s\nbut the second is\n%s", exported, again)
 	}
@@ -176,6 +179,11 @@ func (s *exportSetup) newNode() *harness.Node {
 	return harness.NewAuthCluster(s.t, harness.NewDirectory(s.t), s.options, "ann", "bob", "eve").Nodes[0]
 }
 
+// pushDescribed creates the repository that has a description. Until then, pontoon apply skips the description.
+func (s *exportSetup) pushDescribed(n *harness.Node) {
+	harness.NewClient(n.URL()).WithAuth(harness.User("ann").BasicAuth()).PushTiny(s.t, "team/docs", "latest")
+}
+
 func (s *exportSetup) apply(n *harness.Node, input string, flags ...string) string {
 	s.t.Helper()
 	cmd := exec.CommandContext(s.t.Context(), harness.Binary(s.t), append([]string{"apply", "-f", "-", "--config", n.ConfigFile}, flags...)...)
@@ -208,6 +216,10 @@ func (s *exportSetup) configure(n *harness.Node) {
 		n.MustCLI(strings.Fields(fill.Replace(line))...)
 	}
 	s.apply(n, "robots: [{name: paused, owner: team/**, disabled: true, owner_may_enable: true}]\n", "--yes", "--source", "team")
+	s.pushDescribed(n)
+	s.apply(n, `descriptions: [{repository: team/docs, description: Manuals, readme: "# Manuals"}]
+exemptions: [{name: team/cve-2024-3094, id: CVE-2024-3094, reason: unused, until: `+time.Now().AddDate(0, 1, 0).Format(time.RFC3339)+"}]\n",
+		"--yes", "--source", "texts")
 	s.robots = map[string]harness.Account{
 		"deploy": n.RotateRobot("deploy"), "old": n.RotateRobot("old"),
 		"team/ci": n.IssueCredential("team/ci", "robot", "create", "team/ci", "--role", "developer", "--repositories", "team/app", "--tags", "v*",
