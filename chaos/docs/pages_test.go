@@ -99,6 +99,7 @@ func anchors(text string) (all []string) {
 // notSettings are names that look like settings: actions and fields of the audit trail, and Google Cloud's permissions.
 var notSettings = []string{
 	"admin.read", "anomaly.alert", "anomaly.test", "audit.drop", "audit.gap", "http.request.id", "http.response.status_code", "trash.empty",
+	"projects.json",
 	"scan.complete", "storage.buckets.get", "storage.multipartUploads.create", "storage.objects.create",
 }
 
