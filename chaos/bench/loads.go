@@ -21,12 +21,32 @@ func NewImage(repo, tag string, l *Layer) Image {
 	return Image{Repository: repo, Tag: tag, Layer: l, Manifest: manifestOf(l, strings.Repeat("x", 1500))}
 }
 
+// NewMinimalImage is like NewImage, but the manifest has about 400 bytes instead of 2 KB.
+func NewMinimalImage(repo, tag string, l *Layer) Image {
+	return Image{Repository: repo, Tag: tag, Layer: l, Manifest: manifestOf(l, "")}
+}
+
 // Path returns the URL path of the image's manifest.
 func (i Image) Path() string { return ManifestPath(i.Repository, i.Tag) }
 
 // PushImage pushes an image for loads to read.
 func (c *Client) PushImage(ctx context.Context, i Image) error {
 	return c.nextEndpoint().pushImage(ctx, i.Repository, i.Tag, i.Layer, i.Manifest)
+}
+
+// ManifestReads returns an operation that reads the image's manifest by tag. Unlike Hammer, it uses net/http.
+func (c *Client) ManifestReads(i Image) Operation {
+	return func(ctx context.Context) (Done, error) {
+		return Done{Bytes: int64(len(i.Manifest))}, c.nextEndpoint().readManifest(ctx, i)
+	}
+}
+
+func (d endpoint) readManifest(ctx context.Context, i Image) error {
+	manifest, _, err := d.get(ctx, i.Path())
+	if err == nil && !bytes.Equal(manifest, i.Manifest) {
+		return fmt.Errorf("GET %s: got the wrong manifest", i.Path())
+	}
+	return err
 }
 
 // SmallPushes returns an operation that pushes a unique image with a unique tag. All images go to one new repository, and
@@ -87,11 +107,7 @@ func (c *Client) Mix(pulled Image, like *Layer) Operation {
 		if count.Add(1)%20 == 0 {
 			return d.pushSmall(ctx, repo, like)
 		}
-		manifest, _, err := d.get(ctx, pulled.Path())
-		if err == nil && !bytes.Equal(manifest, pulled.Manifest) {
-			err = fmt.Errorf("GET %s: got the wrong manifest", pulled.Path())
-		}
-		if err != nil {
+		if err := d.readManifest(ctx, pulled); err != nil {
 			return Done{}, err
 		}
 		return d.pull(ctx, BlobPath(pulled.Repository, pulled.Layer), pulled.Layer, 0, pulled.Layer.Size)

@@ -83,6 +83,18 @@ func (h *comparison) manifests() bench.Load {
 	return l
 }
 
+// minimalManifests is the least favorable shape of manifest reads. The client takes half of the CPU time, and zot has
+// little to parse.
+func (h *comparison) minimalManifests() bench.Load {
+	image := bench.NewMinimalImage("bench/minimal", "latest", h.layer(smallLayer))
+	return bench.Load{Title: "GET a minimal manifest by tag with net/http, 64 at once", Figures: []bench.Figure{bench.Rate()},
+		Sides: h.each(func(e *contender) bench.Side {
+			return h.side(e, holding(e, image), func(ctx context.Context) bench.Work {
+				return bench.For(ctx, 64, turnDuration(time.Second), e.client.ManifestReads(image))
+			})
+		})}
+}
+
 // singleNodeManifests compares one node with a server that sends the same bytes from a file.
 func (h *comparison) singleNodeManifests(role string, which func() *harness.Node) func() bench.Load {
 	return func() bench.Load {

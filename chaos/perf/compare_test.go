@@ -70,7 +70,10 @@ func TestCompareWithOtherRegistries(t *testing.T) {
 		h.compare("mix/calm", h.mix)
 		h.compare("mix/restart", h.mixWithRestarts)
 	})
-	on("directory", comparisonSetup{what: "directory"}, both)
+	on("directory", comparisonSetup{what: "directory"}, func(h *comparison) {
+		h.compare("manifest/minimal", h.minimalManifests)
+		both(h)
+	})
 	on("azure", comparisonSetup{what: "Azurite", azure: true}, func(h *comparison) {
 		h.compare("push/small/16", h.smallPushes(16))
 		for _, size := range []int64{128 * harness.MiB, 512 * harness.MiB} {
