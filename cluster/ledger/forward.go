@@ -58,7 +58,7 @@ func (f *forwarder) send(ctx context.Context, calls []*call) {
 	ctx, cancel := withTenure(ctx, tenure, forwardTimeout)
 	defer cancel()
 	var reached peer.Peer // set by gRPC once the RPC has a connection
-	response, err := service.Propose(ctx, request, grpc.Peer(&reached))
+	response, err := service.Propose(ctx, request, grpc.Peer(&reached), transport.Frequent())
 	if err == nil && len(response.GetOutcomes()) != len(calls) {
 		err = refusal.UnknownOutcome("the leader returned results for %d of %d commands", len(response.GetOutcomes()), len(calls))
 	}

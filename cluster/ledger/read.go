@@ -271,7 +271,7 @@ func (r *reader) fetchReadIndex(ctx context.Context, leader string) (ReadIndex, 
 	if err != nil {
 		return ReadIndex{}, err
 	}
-	a, err := peer.ReadIndex(ctx, &clusterv1.ReadIndexRequest{})
+	a, err := peer.ReadIndex(ctx, &clusterv1.ReadIndexRequest{}, transport.Frequent())
 	if err != nil {
 		return ReadIndex{}, fmt.Errorf("ask leader %s for a read index: %w", leader, refusal.FromStatus(err))
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/pontoon-registry/pontoon/cluster/refusal"
+	"github.com/pontoon-registry/pontoon/cluster/transport"
 	clusterv1 "github.com/pontoon-registry/pontoon/proto/pontoon/cluster/v1"
 )
 
@@ -128,7 +129,7 @@ func (s *termSampler) fetchTerm(ctx context.Context, voter string) (uint64, erro
 	if err != nil {
 		return 0, err
 	}
-	a, err := peer.Term(ctx, &clusterv1.TermRequest{})
+	a, err := peer.Term(ctx, &clusterv1.TermRequest{}, transport.Frequent())
 	if err != nil {
 		return 0, fmt.Errorf("ask %s for its term: %w", voter, refusal.FromStatus(err))
 	}

@@ -30,6 +30,8 @@
 //     leader therefore never counts an entry that is not yet on its own disk.
 //   - TRANSPORT-10: A client without a certificate reaches only the JoinHandler, and never a gRPC service. It has five seconds
 //     for the handshake and its request, and at most eight such clients are served at a time.
+//   - TRANSPORT-11: A [Frequent] call runs at most once, and gets only its own response. It has the deadline, the cluster check
+//     and the errors of an ordinary call, which is used instead with peers of earlier releases.
 //
 // # Non-guarantees
 //

@@ -21,6 +21,7 @@ type Host struct {
 	cfg    Config
 	open   map[string]bool
 	server *grpc.Server
+	calls  *callService
 	raft   *Raft
 	peers  peers
 	joins  joinEndpoint
@@ -43,7 +44,9 @@ func New(cfg Config) (*Host, error) {
 	h.server = grpc.NewServer(h.serverOptions()...)
 	h.raft = newRaft(h)
 	h.peers.conns = make(map[peerLane]*peerConn)
-	raftv1.RegisterRaftServiceServer(h.server, &raftService{raft: h.raft})
+	h.calls = &callService{host: h, methods: map[string]unaryMethod{}, stopping: make(chan struct{})}
+	raftv1.RegisterCallServiceServer(h.server, h.calls)
+	raftv1.RegisterRaftServiceServer(h.Registrar(), &raftService{raft: h.raft})
 	return h, nil
 }
 
@@ -71,7 +74,7 @@ func (h *Host) serverOptions() []grpc.ServerOption {
 }
 
 // Registrar returns the registrar for gRPC services. All services must be registered before Run.
-func (h *Host) Registrar() grpc.ServiceRegistrar { return h.server }
+func (h *Host) Registrar() grpc.ServiceRegistrar { return h.calls }
 
 // Addr returns the listener's address.
 func (h *Host) Addr() net.Addr { return h.cfg.Listener.Addr() }
@@ -103,9 +106,11 @@ func (h *Host) Run(ctx context.Context) error {
 
 func (h *Host) stop() {
 	h.raft.Detach() // handlers that wait for Raft return at once
+	close(h.calls.stopping)
 	cut := time.AfterFunc(h.cfg.DrainTimeout, h.server.Stop)
 	h.server.GracefulStop()
 	cut.Stop()
+	h.calls.receiving.Wait()
 	h.raft.receiving.Wait() // their streams have ended
 	h.raft.appending.Wait() // Detach has canceled their calls
 	h.peers.close()

@@ -44,9 +44,8 @@ func (h *Host) checkCluster(ctx context.Context, method string) error {
 }
 
 func callerIdentity(ctx context.Context) (clusterID, incarnation string) {
-	md, _ := metadata.FromIncomingContext(ctx)
 	first := func(key string) string {
-		if v := md.Get(key); len(v) == 1 {
+		if v := metadata.ValueFromIncomingContext(ctx, key); len(v) == 1 {
 			return v[0]
 		}
 		return ""

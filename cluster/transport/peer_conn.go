@@ -39,6 +39,8 @@ type clientConn struct {
 	// tcp is the current TCP connection, and authenticated is the latest one to be authenticated. Both are initially nil.
 	tcp           atomic.Pointer[watchedConn]
 	authenticated atomic.Pointer[authConn]
+	// idleStreams holds the open streams for frequent calls. They do not count as calls in progress.
+	idleStreams chan *callStream
 }
 
 var _ grpc.ClientConnInterface = (*peerConn)(nil)
@@ -53,7 +55,7 @@ const bulkWindow = 16 * mib
 
 func (p *peerConn) newClientConn() (*clientConn, error) {
 	cfg := &p.host.cfg
-	n := &clientConn{peer: p}
+	n := &clientConn{peer: p, idleStreams: make(chan *callStream, maxIdleStreams)}
 	options := []grpc.DialOption{
 		grpc.WithTransportCredentials(p.host.clientCredentials(n)),
 		grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) { return n.dial(ctx) }),
@@ -106,6 +108,9 @@ func (p *peerConn) Invoke(ctx context.Context, method string, args, reply any, o
 		return err
 	}
 	defer n.calls.Done()
+	if handled, err := n.invokeFrequent(ctx, method, args, reply, opts); handled {
+		return err
+	}
 	return n.cc.Invoke(ctx, method, args, reply, opts...)
 }
 
@@ -251,6 +256,8 @@ type watchedConn struct {
 	net.Conn
 	since time.Time    // carries the monotonic clock
 	last  atomic.Int64 // nanoseconds after since
+	// lacksCallService is true if the process at the other end belongs to a release without CallService.
+	lacksCallService atomic.Bool
 }
 
 func (w *watchedConn) Read(b []byte) (int, error) {

@@ -208,7 +208,7 @@ func appendUnary(
 	resp *raft.AppendEntriesResponse,
 	opts ...grpc.CallOption,
 ) error {
-	w, err := c.AppendEntries(ctx, appendToWire(args), opts...)
+	w, err := c.AppendEntries(ctx, appendToWire(args), append(opts, Frequent())...)
 	if err != nil {
 		return err
 	}
