@@ -2,13 +2,13 @@ package meta
 
 import (
 	"cmp"
+	"iter"
 	"maps"
 	"math"
 	"slices"
 	"strings"
 
 	"github.com/pontoon-registry/pontoon/meta/policy"
-	"github.com/pontoon-registry/pontoon/meta/units"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
@@ -29,7 +29,7 @@ type OverviewQuery struct {
 	Spent func() bool
 }
 
-// Overview adds up scan results. It stays valid after its view is closed.
+// Overview adds up scan results. It stays valid after its view is closed, and is not safe for concurrent use.
 type Overview struct {
 	Totals OverviewTotals
 	// Projects has the worst project first, and Findings the most widespread vulnerability.
@@ -40,7 +40,9 @@ type Overview struct {
 
 	query        OverviewQuery
 	repositories []*repositorySummary
-	images       []rankedImage
+	// worst has the highest weight in each repository, and images the start of the ranking.
+	worst  []uint64
+	images []rankedImage
 }
 
 // OverviewTotals counts the images of one project or of all, and their vulnerabilities.
@@ -58,7 +60,7 @@ type WidespreadFinding struct {
 	Images, Fixable int32
 }
 
-// rankedImage locates a manifestSummary. It is small, because a request has one for each vulnerable image.
+// rankedImage locates a manifestSummary. It is small, because an export has one for each vulnerable image.
 type rankedImage struct {
 	repository, manifest int32
 }
@@ -66,74 +68,47 @@ type rankedImage struct {
 // Overview returns the security overview of the repositories that the caller may pull from.
 func (b Browser) Overview(q OverviewQuery) (*Overview, error) {
 	o, s := &Overview{query: q}, b.v.summarizer(q.Spent)
-	for _, name := range b.pullableRepositories(q.Scope) {
+	for name := range b.pullableRepositories(q.Scope, "") {
 		r := s.repository(name)
 		o.repositories = append(o.repositories, r)
 		o.Incomplete = o.Incomplete || r.incomplete
 	}
-	s.mu.Lock()
-	variants := s.variants
-	s.mu.Unlock()
-	counters := make([]int32, len(variants))
-	o.countImages(counters)
-	o.rankFindings(variants, counters)
+	o.countImages()
+	o.rankFindings(s.countVariants(o.repositories, q.PulledSince))
 	return o, b.v.err
 }
 
-// pullableRepositories returns the repositories for which mayPull is true, without a lookup for each.
-func (b Browser) pullableRepositories(scope Scope) (names []string) {
-	row := &metav1.Repository{}
-	visit := func(k, value []byte) bool {
-		name, _ := cutName(k[1:])
-		if scope.covers(name) && b.rights.Allows(policy.Pull, name) && b.v.decode(k, value, row) && !row.GetDeleting() {
-			names = append(names, name)
+// pullableRepositories yields the repositories from the given one on for which mayPull is true, without a lookup for each.
+func (b Browser) pullableRepositories(scope Scope, from string) iter.Seq[string] {
+	return func(yield func(string) bool) {
+		row, all := &metav1.Repository{}, b.rights.Allows(policy.Pull, policy.Everything)
+		visit := func(k, value []byte) (skipPrefix []byte, more bool) {
+			name, _ := cutName(k)
+			isSelected := scope.covers(name) && (all || b.rights.Allows(policy.Pull, name))
+			return nil, !isSelected || !b.v.decode(k, value, row) || row.GetDeleting() || yield(name)
 		}
-		return true
-	}
-	for _, prefix := range patternPrefixes(b.rights.Reach(policy.Pull)) {
-		if begin, ok := scope.narrow(prefix); ok {
-			b.v.scan(append(prefixKey(nil, rangeRepository), begin...), nil, visit)
+		for _, prefix := range patternPrefixes(b.rights.Reach(policy.Pull)) {
+			begin, ok := scope.narrow(prefix)
+			if ok && !b.v.scanSkipping(prefixKey(nil, rangeRepository), begin, []byte(from), false, visit) {
+				return
+			}
 		}
 	}
-	return names
 }
 
-func (o *Overview) countImages(counters []int32) {
-	byWeight := map[uint64]*[]rankedImage{} // there are far fewer weights to sort than images
+func (o *Overview) countImages() {
 	projects := map[string]*OverviewTotals{}
-	for i, r := range o.repositories {
-		name := ProjectOf(r.name)
-		project := cmp.Or(projects[name], &OverviewTotals{Project: name})
-		for j := range r.manifests {
-			m := &r.manifests[j]
-			if m.state <= summaryNoImage || int64(m.pulled) < o.query.PulledSince/units.Second {
-				continue
-			}
-			counts := o.selected(m)
-			project.add(m, &counts)
-			weight := counts.weight()
-			if weight == 0 {
-				continue
-			}
-			project.Vulnerable++
-			images := byWeight[weight]
-			if images == nil {
-				images = new([]rankedImage)
-				byWeight[weight] = images
-			}
-			*images = append(*images, rankedImage{int32(i), int32(j)})
-			m.countVariants(counters)
+	for _, r := range o.repositories {
+		name, totals := ProjectOf(r.name), r.totals(&o.query)
+		o.worst = append(o.worst, totals.worst)
+		if totals.Images == 0 {
+			continue
 		}
-		if project.Images > 0 {
-			projects[name] = project
+		if projects[name] == nil {
+			projects[name] = &OverviewTotals{Project: name}
 		}
-	}
-	for _, project := range projects {
-		o.Totals.addProject(project)
-	}
-	o.images = make([]rankedImage, 0, o.Totals.Vulnerable)
-	for _, weight := range slices.Backward(slices.Sorted(maps.Keys(byWeight))) {
-		o.images = append(o.images, *byWeight[weight]...)
+		projects[name].add(&totals.OverviewTotals)
+		o.Totals.add(&totals.OverviewTotals)
 	}
 	o.Projects = slices.SortedFunc(maps.Values(projects), func(a, b *OverviewTotals) int {
 		for i := severityCount - 1; i >= 0; i-- {
@@ -145,13 +120,41 @@ func (o *Overview) countImages(counters []int32) {
 	})
 }
 
+// rankImages ranks at least the n worst images. They are in the n repositories with the highest weights.
+func (o *Overview) rankImages(n int) {
+	order := make([]int32, len(o.repositories))
+	for i := range order {
+		order[i] = int32(i)
+	}
+	slices.SortFunc(order, func(a, b int32) int { return cmp.Or(cmp.Compare(o.worst[b], o.worst[a]), cmp.Compare(a, b)) })
+	order = order[:min(n, len(order))]
+	slices.Sort(order)
+	byWeight := map[uint64][]rankedImage{} // there are far fewer weights to sort than images
+	for _, i := range order {
+		for j := range o.repositories[i].manifests {
+			m := &o.repositories[i].manifests[j]
+			counts := o.query.selected(m)
+			if weight := counts.weight(); weight > 0 && m.isCounted(o.query.PulledSince) {
+				byWeight[weight] = append(byWeight[weight], rankedImage{i, int32(j)})
+			}
+		}
+	}
+	o.images = nil
+	for _, weight := range slices.Backward(slices.Sorted(maps.Keys(byWeight))) {
+		o.images = append(o.images, byWeight[weight]...)
+	}
+	if len(order) < len(o.repositories) {
+		o.images = o.images[:min(n, len(o.images))]
+	}
+}
+
 // selected returns the counts of the vulnerabilities that the query selects.
-func (o *Overview) selected(m *manifestSummary) (out SeverityCounts) {
+func (q *OverviewQuery) selected(m *manifestSummary) (out SeverityCounts) {
 	counts := &m.counts
-	if o.query.Fixable {
+	if q.Fixable {
 		counts = &m.fixable
 	}
-	for i := int(o.query.Severity); i < severityCount; i++ {
+	for i := int(q.Severity); i < severityCount; i++ {
 		out[i] = int64(counts[i])
 	}
 	return out
@@ -164,8 +167,11 @@ func (c *SeverityCounts) weight() uint64 {
 		c[metav1.Severity_SEVERITY_MEDIUM]<<16 | min(rest, math.MaxUint16))
 }
 
-func (t *OverviewTotals) add(m *manifestSummary, counts *SeverityCounts) {
+func (t *OverviewTotals) addImage(m *manifestSummary, counts *SeverityCounts) {
 	t.Images++
+	if counts.weight() > 0 {
+		t.Vulnerable++
+	}
 	if m.state != summaryScanned {
 		t.Unscanned++
 	}
@@ -174,11 +180,11 @@ func (t *OverviewTotals) add(m *manifestSummary, counts *SeverityCounts) {
 	}
 }
 
-func (t *OverviewTotals) addProject(project *OverviewTotals) {
-	t.Images += project.Images
-	t.Vulnerable += project.Vulnerable
-	t.Unscanned += project.Unscanned
-	for i, n := range project.Findings {
+func (t *OverviewTotals) add(part *OverviewTotals) {
+	t.Images += part.Images
+	t.Vulnerable += part.Vulnerable
+	t.Unscanned += part.Unscanned
+	for i, n := range part.Findings {
 		t.Findings[i] += n
 	}
 }
@@ -194,8 +200,7 @@ func (o *Overview) rankFindings(variants []findingVariant, counters []int32) {
 		if counters[i] == 0 || severity < o.query.Severity {
 			continue
 		}
-		id, rest, _ := strings.Cut(variant.names, "\x00")
-		name, scanner, _ := strings.Cut(rest[:len(rest)-1], "\x00")
+		id, name, scanner := variant.split()
 		if _, found := positions[id]; !found {
 			positions[id] = len(o.Findings)
 			o.Findings = append(o.Findings, WidespreadFinding{ID: id, Severity: -1})
@@ -218,6 +223,9 @@ func (o *Overview) rankFindings(variants []findingVariant, counters []int32) {
 // vulnerabilities. It reads the tags from v, which may be newer than the overview. If the image has been deleted
 // since, the result is zero.
 func (o *Overview) Image(v *View, position int) (FoundImage, SeverityCounts, error) {
+	if position >= len(o.images) {
+		o.rankImages(4*position + 8)
+	}
 	r := o.repositories[o.images[position].repository]
 	m := &r.manifests[o.images[position].manifest]
 	prefix := inRepository(nil, rangeManifest, r.name, Digest(m.digest[:]))
@@ -225,7 +233,7 @@ func (o *Overview) Image(v *View, position int) (FoundImage, SeverityCounts, err
 	if len(d) == 0 {
 		return FoundImage{}, SeverityCounts{}, v.err
 	}
-	return v.DescribeImage(r.name, Digest(d)), o.selected(m), v.err
+	return v.DescribeImage(r.name, Digest(d)), o.query.selected(m), v.err
 }
 
 // AddWorst adds the reports of an image and its most severe selected vulnerabilities, with the exemptions at the wall time now.

@@ -5,7 +5,6 @@ import (
 	"cmp"
 	"encoding/binary"
 	"maps"
-	"math/bits"
 	"slices"
 	"strings"
 	"sync"
@@ -30,6 +29,8 @@ type overviewCache struct {
 	// variants only grows. numbers holds the position of each variant.
 	variants []findingVariant
 	numbers  map[findingVariant]uint32
+	// images counts, for each variant, the images in repositories that have it.
+	images []int32
 }
 
 // findingVariant is a vulnerability ID as one or more images have it.
@@ -37,7 +38,14 @@ type findingVariant struct {
 	// names has the ID, the first package and the scanner, each followed by NUL.
 	names string
 	// rank is 1 plus the highest severity in the image, and fixableRank the same among the packages with a fix, or 0.
+	// A variant of rank 0 exists only for searches: it is a suppressed vulnerability, or a further package without an ID.
 	rank, fixableRank uint8
+}
+
+func (f findingVariant) split() (id, name, scanner string) {
+	id, rest, _ := strings.Cut(f.names, "\x00")
+	name, scanner, _ = strings.Cut(rest[:len(rest)-1], "\x00")
+	return id, name, scanner
 }
 
 // repositorySummary describes a repository at a log index. It is immutable once it is cached.
@@ -48,13 +56,13 @@ type repositorySummary struct {
 	// manifests is sorted by digest. incomplete is true if some are not summarized yet.
 	manifests  []manifestSummary
 	incomplete bool
+	// precomputed is nil for a small or incomplete summary.
+	precomputed *precomputedTotals
 }
 
 type manifestSummary struct {
-	digest digestPrefix
-	// variants is a sparse bit set of the numbers of its findingVariants. Each nonzero byte follows its distance from the previous
-	// one, as a varint.
-	variants string
+	digest   digestPrefix
+	variants variantSet
 	// counts and fixable are indexed by severity.
 	counts, fixable [severityCount]uint16
 	// pulled is the last pull in Unix seconds, including those of the indexes that contain the manifest.
@@ -100,6 +108,19 @@ func (c *overviewCache) invalidate(writes []write, index uint64) {
 	}
 }
 
+// hasResultsAfter reports whether the scan results of a summarized manifest may have changed after a log index.
+func (c *overviewCache) hasResultsAfter(r *repositorySummary, index uint64) bool {
+	if c.lastResult.Load() <= index {
+		return false
+	}
+	for i := range r.manifests {
+		if c.results[r.manifests[i].digest.slot()].Load() > index {
+			return true
+		}
+	}
+	return false
+}
+
 // summarizer updates the cache from one view.
 type summarizer struct {
 	*overviewCache
@@ -139,8 +160,8 @@ func (s summarizer) repository(name string) *repositorySummary {
 	if hasSameManifests && s.lastResult.Load() <= old.index {
 		return old
 	}
-	if hasSameManifests && !slices.ContainsFunc(old.manifests, isOutdated) {
-		next.manifests = old.manifests // with the newer index, the next call need not check each manifest
+	if hasSameManifests && !s.hasResultsAfter(old, old.index) {
+		next.manifests, next.precomputed = old.manifests, old.precomputed // with the newer index, the next call need not check each manifest
 		s.repositories[name] = next
 		return next
 	}
@@ -150,8 +171,9 @@ func (s summarizer) repository(name string) *repositorySummary {
 	s.readManifests(next, old, isOutdated)
 	s.readPulls(next)
 	s.readIndexes(next)
+	next.precompute()
 	if s.v.err == nil {
-		s.repositories[name] = next
+		s.replace(name, next)
 	}
 	return next
 }
@@ -168,7 +190,7 @@ func (r *repositorySummary) find(d Digest) *manifestSummary {
 
 func (s summarizer) readManifests(next, old *repositorySummary, isOutdated func(manifestSummary) bool) {
 	prefix := nameKey(nil, rangeManifest, next.name)
-	shared := map[string]string{} // builds on one base image have the same vulnerabilities
+	shared := map[variantSet]variantSet{} // builds on one base image have the same vulnerabilities
 	s.v.scan(prefix, nil, func(k, _ []byte) bool {
 		d := Digest(k[len(prefix):])
 		m := manifestSummary{digest: digestPrefixOf(d)}
@@ -198,7 +220,7 @@ func (s summarizer) readResults(r *repositorySummary, d Digest, m *manifestSumma
 	for _, scanner := range r.scanners {
 		report := s.v.effectiveReport(d, scanner)
 		results = append(results, scanResult{report: report})
-		if len(report.GetCounts()) > 0 {
+		if len(report.GetCounts()) > 0 || report.GetSuppressed() > 0 {
 			s.readFindings(r.name, scanner, d, m, byID)
 		}
 	}
@@ -220,17 +242,24 @@ func (s summarizer) readFindings(repository, scanner string, d Digest, m *manife
 	for _, f := range s.v.attachments(repository, d, scanner).GetStatements() {
 		suppressed[findingName(f)] = f.GetVexHonoured()
 	}
+	addForSearches := func(id, name string) {
+		names := id + "\x00" + name + "\x00\x00"
+		byID[names] = findingVariant{names: names}
+	}
 	var counts, fixable [severityCount]uint16
 	prefix := reportKey(nil, rangeFinding, d, scanner)
 	s.v.scan(prefix, nil, func(k, _ []byte) bool {
 		rest := k[len(prefix):]
 		class := rest[1]
+		severity, id, name := cutFindingKey(rest)
 		if class == classSuppressed || suppressed[string(rest[2:])] {
+			addForSearches(id, name)
 			return true
 		}
-		severity, id, name := cutFindingKey(rest)
 		variant, found := byID[id]
-		if !found {
+		if found {
+			addForSearches("", name)
+		} else {
 			variant.names = id + "\x00" + name + "\x00" + scanner + "\x00"
 		}
 		counts[severity]++
@@ -247,41 +276,18 @@ func (s summarizer) readFindings(repository, scanner string, d Digest, m *manife
 	}
 }
 
-func (s summarizer) encode(byID map[string]findingVariant) string {
+func (s summarizer) encode(byID map[string]findingVariant) variantSet {
 	numbers := make([]uint32, 0, len(byID))
 	for _, variant := range byID { // the numbers are local to this node, so their order does not matter
 		n, found := s.numbers[variant]
 		if !found {
 			n = uint32(len(s.variants))
 			s.numbers[variant] = n
-			s.variants = append(s.variants, variant)
+			s.variants, s.images = append(s.variants, variant), append(s.images, 0)
 		}
 		numbers = append(numbers, n)
 	}
-	slices.Sort(numbers)
-	var out []byte
-	var last uint32
-	for i, n := range numbers {
-		if i == 0 || n/8 != last {
-			out = append(binary.AppendUvarint(out, uint64(n/8-last)), 0)
-			last = n / 8
-		}
-		out[len(out)-1] |= 1 << (n % 8)
-	}
-	return string(out)
-}
-
-// countVariants increments the counter of each of the manifest's variants.
-func (m *manifestSummary) countVariants(counters []int32) {
-	first := 0
-	for rest := []byte(m.variants); len(rest) > 0; {
-		distance, size := binary.Uvarint(rest)
-		first += 8 * int(distance)
-		for set := rest[size]; set != 0; set &= set - 1 {
-			counters[first+bits.TrailingZeros8(set)]++
-		}
-		rest = rest[size+1:]
-	}
+	return newVariantSet(numbers)
 }
 
 func (s summarizer) readPulls(r *repositorySummary) {
@@ -354,9 +360,11 @@ func (v *View) PrepareOverview(from string, n int) (next string, err error) {
 	})
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	maps.DeleteFunc(s.repositories, func(name string, _ *repositorySummary) bool {
+	for name := range s.repositories {
 		visited := name >= from && (next == "" || name < next)
-		return visited && !exists[name]
-	})
+		if visited && !exists[name] {
+			s.replace(name, nil)
+		}
+	}
 	return next, v.err
 }

@@ -114,10 +114,10 @@ func (b Browser) Images(q ImageQuery, now int64) (Page[FoundImage], error) {
 	b.v.usePrivateCache()
 	s.indexed = b.v.searchIndexed()
 	if q.Unscanned || !s.indexed {
-		s.walk(after, -1, func(string, Digest) bool { return true })
+		s.walkSummarized(after, -1, func(string, Digest) bool { return true })
 		return s.page.Page, b.v.err
 	}
-	after = s.walk(after, cmp.Or(q.lookups, s.lookupLimit()), s.hasTerms)
+	after = s.walkSummarized(after, cmp.Or(q.lookups, s.lookupLimit()), s.hasTerms)
 	if after != nil {
 		s.searchCandidates(after)
 	}
@@ -157,7 +157,7 @@ func (s *imageSearch) walk(after []byte, n int, mayMatch func(repository string,
 		if more && n == 0 {
 			last, more = append(addName(nil, repository), rest...), false
 		}
-		return !s.query.Unscanned && len(s.scannersOf(repository)) == 0, more
+		return len(s.scannersOf(repository)) == 0, more
 	})
 	return last
 }

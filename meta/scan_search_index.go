@@ -17,7 +17,7 @@ import (
 // Hashes can collide, so the row only rules reports out, and a search then reads the vulnerabilities of the others.
 //
 // An inverted index would add two rows for each vulnerability. This one adds one row for each report, and in return a
-// search for a rare term reads all of these rows in sequence.
+// search for a rare term reads all of these rows in sequence, until the node has the summaries for summaryFilter.
 //
 // Tidy adds the rows of older reports in steps. Until it is done, a search reads every report that has no row.
 

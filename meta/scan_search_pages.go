@@ -82,8 +82,8 @@ type SearchQuery struct {
 type searchPage[T any] struct {
 	Page[T]
 	query SearchQuery
-	// examined is the token of the last row that was examined.
-	examined string
+	// examined is the token of the last row that was examined, and last that of the last item.
+	examined, last string
 }
 
 // examine calls find for the row with the given token, and reports whether the search goes on.
@@ -94,12 +94,12 @@ func (p *searchPage[T]) examine(token string, find func() (T, bool)) (more bool)
 	}
 	item, found := find()
 	if found && len(p.Items) == p.query.Size {
-		p.Next = p.examined
+		p.Next = p.last // examined depends on what the node has in memory
 		return false
 	}
 	p.examined = token
 	if found {
-		p.Items = append(p.Items, item)
+		p.Items, p.last = append(p.Items, item), token
 	}
 	return true
 }

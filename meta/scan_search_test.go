@@ -85,7 +85,10 @@ func TestSearchFindsEveryVisibleImage(t *testing.T) {
 		c.must(c.put(repository, xz, "t"))
 	}
 	c.must(c.put("c/box", c.build("new"), "new"))
-	for range 2 { // before and after the index is known to be complete
+	for round := range 3 { // before and after the index is known to be complete, and with summaries
+		if round == 2 {
+			c.summarize()
+		}
 		c.finds(root, ImageQuery{Text: " cve-1 "}, "a/app:v1=CVE-1 alpine:t=CVE-1 b/app:t=CVE-1 c/box:t=CVE-1 c/hidden:t=CVE-1")
 		c.finds(ann, ImageQuery{Text: "XZ"}, "a/app:v1=CVE-1 c/box:t=CVE-1")
 		c.finds(ann, ImageQuery{Text: "xz", SearchQuery: SearchQuery{Scope: Scope{Project: "b"}}}, "")

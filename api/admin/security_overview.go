@@ -16,9 +16,10 @@ import (
 const (
 	rankProjects, rankImages, rankVulnerabilities = "projects", "images", "vulnerabilities"
 
-	// overviewTimeout limits the time in which a request reads the scan results that are not in memory.
-	overviewTimeout = 2 * time.Second
-	maxPulledDays   = 3650
+	// overviewTimeout limits the time in which a request reads the scan results that are not in memory. The next request
+	// continues there. An export fails unless it is complete, so it has a longer limit.
+	overviewTimeout, overviewExportTimeout = 150 * time.Millisecond, 2 * time.Second
+	maxPulledDays                          = 3650
 	// maxOverviews limits the overviews that are computed at once, because each needs some MiB in a large registry.
 	maxOverviews = 2
 )
@@ -51,7 +52,7 @@ func checkRanking(name string) error {
 	return nil
 }
 
-func (s overviewService) compute(ctx context.Context, f *adminv1.SecurityFilter) (o *meta.Overview, err error) {
+func (s overviewService) compute(ctx context.Context, f *adminv1.SecurityFilter, timeout time.Duration) (o *meta.Overview, err error) {
 	severity, severityErr := severityOf(f.GetSeverity())
 	since, daysErr := pulledSince(f.GetPulledDays())
 	if err := cmp.Or(checkProject(f.GetProject()), severityErr, daysErr); err != nil {
@@ -61,7 +62,7 @@ func (s overviewService) compute(ctx context.Context, f *adminv1.SecurityFilter)
 	q := meta.OverviewQuery{Scope: meta.Scope{Project: f.GetProject()}, Severity: severity, Fixable: f.GetFixable(), PulledSince: since}
 	q.Spent = func() bool {
 		read++
-		return read > minExamined && time.Since(began) > overviewTimeout
+		return read > minExamined && time.Since(began) > timeout
 	}
 	select {
 	case s.slots <- struct{}{}:
@@ -88,7 +89,7 @@ func (s overviewService) GetSecurityOverview(
 		return nil, invalidField(metav1.Noun_NOUN_CURSOR, "page_token",
 			"got %.40q, expected a token from this list: start at the first page", req.GetPageToken())
 	}
-	o, err := s.compute(ctx, req.GetFilter())
+	o, err := s.compute(ctx, req.GetFilter(), overviewTimeout)
 	if err != nil {
 		return nil, err
 	}
@@ -110,7 +111,7 @@ func (s overviewService) ExportSecurityOverview(
 	if err := checkRanking(ranking); err != nil {
 		return err
 	}
-	o, err := s.compute(ctx, req.GetFilter())
+	o, err := s.compute(ctx, req.GetFilter(), overviewExportTimeout)
 	if err != nil {
 		return err
 	}
@@ -118,8 +119,8 @@ func (s overviewService) ExportSecurityOverview(
 		return meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_SCANNER,
 			"this node is still reading scan results, so the export would be incomplete: try again in a minute")
 	}
-	for from := 0; from < rankingLength(o, ranking); from += maxPageSize {
-		page, err := s.page(ctx, o, ranking, from, maxPageSize, true)
+	for from := 0; from < rankingLength(o, ranking); from += defaultPageSize {
+		page, err := s.page(ctx, o, ranking, from, defaultPageSize, true)
 		if err != nil {
 			return err
 		}
