@@ -247,11 +247,17 @@ func (s *measurer) measureBlobs() {
 			c.close()
 		}
 	}()
+	sparse := len(prefixes) > 0 && prefixes[0][0] == rangeShare
+	blobs.sparse, references.sparse, holds.sparse = sparse, sparse, sparse
 	row := &metav1.Blob{}
-	for d := nextDigest(lists, prefixes, ""); d != "" && s.v.err == nil && s.step(); d = nextDigest(lists, prefixes, d) {
+	sizeOf := func(d Digest) int64 {
 		if key := digestKey(nil, rangeBlob, d); blobs.advanceToPrefix(key) && s.v.decode(key, blobs.it.Value(), row) {
-			s.measureBlob(d, row.GetSize(), references, holds)
+			return row.GetSize()
 		}
+		return 0
+	}
+	for d := nextDigest(lists, prefixes, ""); d != "" && s.v.err == nil && s.step(); d = nextDigest(lists, prefixes, d) {
+		s.measureBlob(d, sizeOf, references, holds)
 	}
 }
 
@@ -273,18 +279,21 @@ func (s *measurer) open(r byte) *cursor {
 	return newCursor(s.v, prefixKey(nil, r), prefixKey(nil, r+1))
 }
 
-func (s *measurer) measureBlob(d Digest, size int64, references, holds *cursor) {
+// measureBlob calls sizeOf only if the selection needs the blob.
+func (s *measurer) measureBlob(d Digest, sizeOf func(Digest) int64, references, holds *cursor) {
 	s.touched = s.touched[:0]
 	inside, outside, claimed := s.collectBuckets(references, rangeReference, d, s.liveScope)
 	n := len(s.touched)
 	heldInside, heldOutside, _ := s.collectBuckets(holds, rangeHold, d, s.trashScope)
 	switch held := claimed || heldInside || heldOutside; {
 	case inside:
+		size := sizeOf(d)
 		s.total.add(size, outside, held)
 		for _, b := range s.touched[:n] {
 			b.add(size, outside || n > 1 || len(b.names) > 1, held)
 		}
 	case heldInside && !outside:
+		size := sizeOf(d)
 		s.total.Trash += size
 		for _, b := range s.touched {
 			b.Trash += size

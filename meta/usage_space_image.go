@@ -33,7 +33,7 @@ func (s *measurer) measureImage() {
 	defer holds.close()
 	for _, d := range slices.Sorted(maps.Keys(blobs)) {
 		if row := s.v.blob(d); row != nil && s.step() {
-			s.measureBlob(d, row.GetSize(), references, holds)
+			s.measureBlob(d, func(Digest) int64 { return row.GetSize() }, references, holds)
 		}
 	}
 }

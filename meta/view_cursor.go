@@ -15,6 +15,8 @@ type cursor struct {
 	view *View
 	it   *kv.Iterator
 	ok   bool
+	// sparse is true if the wanted rows are far apart, so that steps would be wasted.
+	sparse bool
 }
 
 // newCursor returns a cursor at the first row in [low, high). A store error is kept in the view.
@@ -57,7 +59,7 @@ func (c *cursor) next() { c.ok = c.it.Next() }
 // advanceTo moves to the first row at or after key.
 func (c *cursor) advanceTo(key []byte) {
 	for i := 0; c.ok && bytes.Compare(c.it.Key(), key) < 0; i++ {
-		if i == stepsBeforeSeek {
+		if i == stepsBeforeSeek || (c.sparse && i > 0) {
 			c.ok = c.it.Seek(key)
 			return
 		}
