@@ -192,8 +192,8 @@ type readOptions struct {
 	since *timestamppb.Timestamp
 	// verify lists every copy, and the digests of the indexes.
 	verify bool
-	// reuseListing allows an earlier listing of the archive.
-	reuseListing bool
+	// listingAge is the age up to which an earlier listing of the archive is used.
+	listingAge time.Duration
 }
 
 // withReading lists the files of all members, and the archive's copies of any other segments, and then calls use.

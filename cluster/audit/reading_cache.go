@@ -5,12 +5,19 @@ import (
 	"maps"
 	"time"
 
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/pontoon-registry/pontoon/cluster/internal/job"
 	"github.com/pontoon-registry/pontoon/cluster/journal"
+	"github.com/pontoon-registry/pontoon/cluster/pace"
 )
 
 // listingAge limits how long searches from the newest record reuse a listing of the archive, which takes a request for each node
 // and stream.
 const listingAge = 10 * time.Minute
+
+// For listingDemand after such a search, the node checks its listing every listingCheck, and renews it before a search has to.
+const listingDemand, listingCheck = 4 * day, time.Minute
 
 // archiveListing holds the copies that a search needed besides the members' own files. It is immutable.
 type archiveListing struct {
@@ -29,8 +36,8 @@ type archivedSegment struct {
 func (t *Trail) listCopies(ctx context.Context, r *Reading, c clusterView, o readOptions) {
 	listing := &archiveListing{at: time.Now(), starts: r.starts()}
 	last := t.listing.Load()
-	isCurrent := last != nil && time.Since(last.at) < listingAge && maps.Equal(last.starts, listing.starts)
-	if o.reuseListing && isCurrent && len(r.missing) == 0 {
+	isCurrent := last != nil && time.Since(last.at) < o.listingAge && maps.Equal(last.starts, listing.starts)
+	if isCurrent && len(r.missing) == 0 {
 		for _, archived := range last.copies {
 			r.addCopy(archived)
 		}
@@ -43,6 +50,24 @@ func (t *Trail) listCopies(ctx context.Context, r *Reading, c clusterView, o rea
 	}
 	if !o.verify && len(r.missing) == 0 {
 		t.listing.Store(listing)
+	}
+}
+
+// renewListings runs until ctx is done. A node that serves no searches makes no requests.
+func (t *Trail) renewListings(ctx context.Context) {
+	backoff := job.Backoff{Initial: listingCheck, Max: time.Hour}
+	for delay := listingCheck; pace.Wait(ctx, delay); {
+		if time.Since(time.Unix(t.lastSearch.Load(), 0)) > listingDemand {
+			continue
+		}
+		o := readOptions{since: timestamppb.Now(), listingAge: listingAge - 2*listingCheck}
+		_ = t.withReading(ctx, o, func(r *Reading) error { // after a failure, the next search lists the archive and reports the cause
+			delay = backoff.Next(delay)
+			if len(r.missing) == 0 {
+				delay = listingCheck
+			}
+			return nil
+		})
 	}
 }
 

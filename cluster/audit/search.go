@@ -28,7 +28,11 @@ func (t *Trail) Search(ctx context.Context, q *adminv1.SearchAuditRequest, send 
 	if _, err := newFilter(q, t.cfg.AdminActions); err != nil {
 		return err
 	}
-	o := readOptions{terms: termsOf(q), since: q.GetSince(), reuseListing: q.GetNewestFirst()}
+	o := readOptions{terms: termsOf(q), since: q.GetSince()}
+	if q.GetNewestFirst() {
+		o.listingAge = listingAge
+		t.lastSearch.Store(time.Now().Unix())
+	}
 	return t.withReading(ctx, o, func(r *Reading) error { return r.Search(ctx, q, send) })
 }
 

@@ -219,3 +219,29 @@ func TestTheArchiveIsListedAgainOnlyIfOtherCopiesAreNeeded(t *testing.T) {
 		want(true)
 	})
 }
+
+func TestTheListingIsRenewedOnlyAfterASearch(t *testing.T) {
+	withFixture(t, func(f *fixture) {
+		var n readCounter
+		trail := f.open("solo", n.attach)
+		renewFor := func(d time.Duration) (listings int64) {
+			ctx, cancel := context.WithTimeout(f.Context(), d)
+			defer cancel()
+			trail.renewListings(ctx)
+			return n.listings.Swap(0)
+		}
+		if got := renewFor(time.Hour); got > 0 {
+			t.Errorf("%d listings before the first search", got)
+		}
+		f.search(trail, &query{NewestFirst: true})
+		renewFor(time.Hour)
+		f.search(trail, &query{NewestFirst: true})
+		if got := n.listings.Load(); got > 0 {
+			t.Errorf("a search has waited for %d listings", got)
+		}
+		renewFor(listingDemand)
+		if got := renewFor(time.Hour); got > 0 {
+			t.Errorf("%d listings long after the last search", got)
+		}
+	})
+}

@@ -97,6 +97,8 @@ type Trail struct {
 	projects *projectHistory
 	// listing is the last complete listing of the archive by a search, or nil.
 	listing atomic.Pointer[archiveListing]
+	// lastSearch is the time of the last search from the newest record, in Unix seconds.
+	lastSearch atomic.Int64
 	// changesMu is held while a line is appended to the changes stream, because each line carries the cursor.
 	changesMu sync.Mutex
 	// readers is a semaphore for searches and verifications. cpu is held by the one that is computing.
@@ -210,6 +212,7 @@ func (t *Trail) Run(ctx context.Context) error {
 	tasks.Go(func() { t.drain(ctx) })
 	tasks.Go(func() { t.checkArchiveAhead(ctx) })
 	tasks.Go(func() { t.followProjects(ctx) })
+	tasks.Go(func() { t.renewListings(ctx) })
 	tasks.Go(func() {
 		t.indexes.load(ctx)
 		every(sweepInterval, "index", t.indexSegments)
