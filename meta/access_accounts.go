@@ -3,6 +3,7 @@ package meta
 import (
 	"cmp"
 	"crypto/sha256"
+	"math"
 	"slices"
 	"strings"
 	"unicode/utf8"
@@ -61,14 +62,7 @@ func (r *rows) account(subject string) *metav1.Account {
 }
 
 // Accounts returns the sorted subjects that have an account.
-func (a Access) Accounts() (subjects []string) {
-	a.r.scan(prefixKey(nil, rangeAccount), nil, func(k, _ []byte) bool {
-		subject, _ := cutName(k[1:])
-		subjects = append(subjects, subject)
-		return true
-	})
-	return subjects
-}
+func (a Access) Accounts() []string { return a.AccountsAfter("", math.MaxInt) }
 
 // checkExternalLogin rejects a login whose ID token mapping or account is no longer valid. It sets id.Groups to the
 // account's current groups.

@@ -169,7 +169,15 @@ func (q Quotas) Of(project string) (Standing, error) {
 
 // List returns at most n projects that have repositories, trash or a quota, sorted by name, starting after the given one.
 func (q Quotas) List(after string, n int) (out []Standing, more bool, err error) {
-	var names []string
+	names, more := q.Names(after, n)
+	for _, name := range names {
+		out = append(out, q.v.standing(name, q.v.system, q.v.ClusterTime()))
+	}
+	return out, more, q.v.err
+}
+
+// Names is like List, but returns only the names. It leaves a store error to View.Err.
+func (q Quotas) Names(after string, n int) (names []string, more bool) {
 	for _, r := range []byte{rangeUsage, rangeMeter, rangeQuota} {
 		page, _, _ := list(&q.v.rows, prefixKey(nil, r), afterName(prefixKey(nil, r), after), n+1, func(rest, _ []byte) (string, bool) {
 			name, _ := cutName(rest)
@@ -179,10 +187,7 @@ func (q Quotas) List(after string, n int) (out []Standing, more bool, err error)
 	}
 	slices.Sort(names)
 	names = slices.Compact(names)
-	for _, name := range names[:min(n, len(names))] {
-		out = append(out, q.v.standing(name, q.v.system, q.v.ClusterTime()))
-	}
-	return out, len(names) > n, q.v.err
+	return names[:min(n, len(names))], len(names) > n
 }
 
 // AdmitUpload runs Apply's quota check for an upload before its data is received: the upload grows by more bytes, to a

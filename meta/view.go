@@ -71,6 +71,9 @@ type View struct {
 // Stale reports whether the view may lack acknowledged writes, because it is the fallback of Read.Content.
 func (v *View) Stale() bool { return v.stale }
 
+// Err returns the first store error of the view. After an error, every row reads as absent.
+func (v *View) Err() error { return v.err }
+
 // MarkStale makes Stale return true. A Ledger calls it when it falls back to its local state.
 func (v *View) MarkStale() { v.stale = true }
 

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"maps"
+	"math"
 	"slices"
 	"strings"
 	"time"
@@ -14,69 +15,109 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// accounts describes the subjects that can log in, according to one view of the state and this node's htpasswd file.
+// accounts describes the subjects that can log in, according to one view of the state and this node's htpasswd file. It
+// reads on demand, so it is valid only while that view is open.
 type accounts struct {
 	loginMethods
 	state    meta.Access
 	rules    *policy.Rules
 	disabled map[string]*metav1.Stamp
-	// secrets holds each subject's generated secrets, oldest first. lastUsed is the last use of any credential, including
-	// passwords. It and now are in Unix nanoseconds.
-	secrets  map[string][]meta.SecretItem
-	lastUsed map[string]int64
-	now      int64
+	// secrets caches the results of secretsOf.
+	secrets map[string]subjectSecrets
+	// now is in Unix nanoseconds.
+	now int64
 	// authors caches the author of each policy revision that was looked up.
 	authors map[uint64]string
 }
 
-func readAccounts(state meta.Access, users func() loginMethods) (accounts, error) {
-	return readAccountsOf(state, users, "")
+type subjectSecrets struct {
+	// generated omits passwords, and has the oldest secret first.
+	generated []meta.SecretItem
+	// lastUsed is the last use of any credential, including passwords, in Unix nanoseconds.
+	lastUsed int64
 }
 
-// readAccountsOf is like readAccounts, but reads only the secrets of the given subjects. An empty subject selects all.
-func readAccountsOf(state meta.Access, users func() loginMethods, subjects ...string) (a accounts, err error) {
+func readAccounts(state meta.Access, users func() loginMethods) (a accounts, err error) {
 	a = accounts{
-		state: state, rules: state.Rules(), now: time.Now().UnixNano(),
-		secrets: map[string][]meta.SecretItem{}, lastUsed: map[string]int64{}, authors: map[uint64]string{},
+		state: state, rules: state.Rules(), now: time.Now().UnixNano(), secrets: map[string]subjectSecrets{}, authors: map[uint64]string{},
 	}
 	if users != nil {
 		a.loginMethods = users()
 	}
-	if a.disabled, err = state.Disabled(); err != nil {
-		return a, err
-	}
-	for _, subject := range subjects {
-		err = cmp.Or(err, state.EachSecret(subject, func(s meta.SecretItem) bool {
-			a.lastUsed[s.Subject] = max(a.lastUsed[s.Subject], s.GetLastUsed())
-			if !s.Password() {
-				a.secrets[s.Subject] = append(a.secrets[s.Subject], s)
-			}
-			return true
-		}))
-	}
-	for _, list := range a.secrets {
-		slices.SortFunc(list, func(a, b meta.SecretItem) int {
-			return cmp.Compare(a.GetCreated().GetIndex(), b.GetCreated().GetIndex())
-		})
-	}
+	a.disabled, err = state.Disabled()
 	return a, err
+}
+
+func (a accounts) secretsOf(subject string) subjectSecrets {
+	found, cached := a.secrets[subject]
+	if cached || a.secrets == nil || subject == "" {
+		return found
+	}
+	_ = a.state.EachSecret(subject, func(s meta.SecretItem) bool { // viewAsCaller returns the View's error
+		found.lastUsed = max(found.lastUsed, s.GetLastUsed())
+		if !s.Password() {
+			found.generated = append(found.generated, s)
+		}
+		return true
+	})
+	slices.SortFunc(found.generated, func(a, b meta.SecretItem) int {
+		return cmp.Compare(a.GetCreated().GetIndex(), b.GetCreated().GetIndex())
+	})
+	a.secrets[subject] = found
+	return found
+}
+
+// secretOwners returns the first n subjects of a kind, after the given subject, that have a generated secret.
+func (a accounts) secretOwners(kind, after string, n int) (owners []string) {
+	after = max(after, kind)
+	for {
+		batch := a.state.SubjectsWithSecrets(after, defaultPageSize)
+		for _, after = range batch {
+			if len(owners) == n || !strings.HasPrefix(after, kind) {
+				return owners
+			}
+			if len(a.secretsOf(after).generated) > 0 {
+				owners = append(owners, after)
+			}
+		}
+		if len(batch) < defaultPageSize {
+			return owners
+		}
+	}
 }
 
 // validSecrets returns the subject's secrets that are neither expired nor revoked.
 func (a accounts) validSecrets(subject string) []meta.SecretItem {
-	return filter(a.secrets[subject], func(s meta.SecretItem) bool { return !s.Ended(a.now) })
+	return filter(a.secretsOf(subject).generated, func(s meta.SecretItem) bool { return !s.Ended(a.now) })
 }
 
 // knownSubjects returns the subjects that appear in the htpasswd file, the policy, a secret or an account, or that are
 // disabled. It also includes the policy's other principals, such as groups.
-func (a accounts) knownSubjects() []string {
+func (a accounts) knownSubjects() []string { return a.knownSubjectsAfter("", math.MaxInt) }
+
+// knownSubjectsAfter returns a part of knownSubjects that includes the first n subjects after the given one.
+func (a accounts) knownSubjectsAfter(after string, n int) []string {
+	var users []string
+	if a.htpasswdUsers == nil {
+		users = a.subjects()
+	} else {
+		users = a.state.UsersAfter(after, n)
+		for _, name := range a.htpasswdUsers() {
+			users = append(users, policy.KindUser+name)
+		}
+	}
 	return slices.Concat(
-		a.subjects(),
-		a.state.Accounts(),
+		users,
+		a.state.AccountsAfter(after, n),
 		principalsOf(a.rules.Policy()),
-		slices.Collect(maps.Keys(a.lastUsed)),
+		a.state.SubjectsWithSecrets(after, n),
 		slices.Collect(maps.Keys(a.disabled)),
 	)
+}
+
+// isKnown reports whether knownSubjects has a user. It reads all subjects only for a user who cannot log in.
+func (a accounts) isKnown(user string) bool {
+	return a.inHtpasswd(user) || a.state.Account(user) != nil || slices.Contains(a.knownSubjects(), user)
 }
 
 // isDisabled reports whether a subject was disabled, or is a robot that was removed from the policy.
@@ -102,7 +143,7 @@ const lastUseDelay = 10 * time.Second
 // been used since it was replaced.
 func (a accounts) describeSecrets(subject string) (out []*adminv1.Secret) {
 	live := a.validSecrets(subject)
-	for _, s := range a.secrets[subject] {
+	for _, s := range a.secretsOf(subject).generated {
 		state, warnOfExpiry := "active", !s.GetTraded()
 		switch {
 		case s.GetRevoked() != nil:
@@ -124,18 +165,30 @@ func (a accounts) describeSecrets(subject string) (out []*adminv1.Secret) {
 			CreatedBy:   s.GetCreated().GetActor(),
 			Expires:     timestampOf(s.GetExpires()),
 			LastUsed:    timestampOf(s.GetLastUsed()),
-			ExpiresSoon: warnOfExpiry && !a.isDisabled(subject) && s.GetExpires() != 0 && s.GetExpires()-a.now <= policy.ExpiresSoon,
+			ExpiresSoon: warnOfExpiry && !a.isDisabled(subject) && a.expiresSoon(s),
 		})
 	}
 	return out
 }
 
+func (a accounts) expiresSoon(s meta.SecretItem) bool {
+	return s.GetExpires() != 0 && s.GetExpires()-a.now <= policy.ExpiresSoon
+}
+
 // Expiring returns the secrets that expire soon and warrant a warning, earliest first.
 func Expiring(state meta.Access) (out []*adminv1.Secret, err error) {
 	a, err := readAccounts(state, nil)
-	for subject := range a.secrets {
-		out = append(out, filter(a.describeSecrets(subject), (*adminv1.Secret).GetExpiresSoon)...)
+	if err != nil {
+		return nil, err
 	}
+	var described string
+	err = state.EachSecret("", func(s meta.SecretItem) bool {
+		if s.Subject != described && a.expiresSoon(s) && !s.Ended(a.now) {
+			described = s.Subject
+			out = append(out, filter(a.describeSecrets(s.Subject), (*adminv1.Secret).GetExpiresSoon)...)
+		}
+		return true
+	})
 	slices.SortFunc(out, func(a, b *adminv1.Secret) int { return a.GetExpires().AsTime().Compare(b.GetExpires().AsTime()) })
 	return out, err
 }
@@ -157,6 +210,12 @@ type pageRequest interface {
 	GetPageToken() string
 }
 
+// subjectsNeeded returns the number of subjects that fill a page and show whether another follows.
+func subjectsNeeded(req pageRequest) int {
+	n, _ := pageSize(req.GetPageSize()) // pageSubjects returns the error
+	return n + 1
+}
+
 // pageSubjects calls each for one page of the subjects of the given kind that the caller may see. It returns the next
 // page token.
 func (v callerView) pageSubjects(req pageRequest, kind string, subjects []string, each func(subject string)) (next string, err error) {
@@ -164,17 +223,20 @@ func (v callerView) pageSubjects(req pageRequest, kind string, subjects []string
 	if err != nil {
 		return "", err
 	}
-	subjects = filter(distinct(subjects), func(s string) bool {
-		return strings.HasPrefix(s, kind) && s > req.GetPageToken() && v.maySeeSecrets(s)
-	})
+	subjects = filter(subjects, func(s string) bool { return strings.HasPrefix(s, kind) && s > req.GetPageToken() })
 	slices.Sort(subjects)
-	if len(subjects) > n {
-		subjects, next = subjects[:n], subjects[n-1]
-	}
-	for _, subject := range subjects {
+	var last string
+	for _, subject := range slices.Compact(subjects) {
+		if !v.maySeeSecrets(subject) {
+			continue
+		}
+		if n == 0 {
+			return last, nil
+		}
 		each(subject)
+		last, n = subject, n-1
 	}
-	return next, nil
+	return "", nil
 }
 
 // maySeeSecrets reports whether the caller may know which secrets a subject has.
@@ -201,7 +263,7 @@ func (a *accessService) ListRobots(ctx context.Context, req *adminv1.ListRobotsR
 		if out.NextPageToken, err = v.pageSubjects(req, policy.KindRobot, subjects, addToPage); err != nil {
 			return err
 		}
-		known, err := readAccountsOf(v.Access(), a.logins, page...)
+		known, err := readAccounts(v.Access(), a.logins)
 		for _, subject := range page {
 			r := v.rules().Robot(subject)
 			robot := &adminv1.Robot{
@@ -217,20 +279,12 @@ func (a *accessService) ListRobots(ctx context.Context, req *adminv1.ListRobotsR
 
 func (a *accessService) ListTokens(ctx context.Context, req *adminv1.ListTokensRequest) (*adminv1.ListTokensResponse, error) {
 	out := &adminv1.ListTokensResponse{}
-	return out, viewAsCaller(ctx, a.ledger, "", func(v callerView) error {
+	return out, a.viewAccounts(ctx, "", func(v callerView, known accounts) (err error) {
 		subjects := []string{policy.KindUser + req.GetUser()}
-		var only string
-		if !v.rights.Allows(policy.Review, policy.Everything) {
-			only = v.id.Subject
-		} else if req.GetUser() != "" {
-			only = subjects[0]
-		}
-		known, err := readAccountsOf(v.Access(), a.logins, only)
-		if err != nil {
-			return err
-		}
-		if req.GetUser() == "" {
-			subjects = slices.Collect(maps.Keys(known.secrets))
+		if req.GetUser() == "" && v.rights.Allows(policy.Review, policy.Everything) {
+			subjects = known.secretOwners(policy.KindUser, req.GetPageToken(), subjectsNeeded(req))
+		} else if req.GetUser() == "" {
+			subjects = []string{v.id.Subject}
 		} else if !v.maySeeSecrets(subjects[0]) {
 			return v.authorize(policy.Review, policy.Everything)
 		} else if err := v.checkNameCase(known.loginMethods, subjects[0]); err != nil {

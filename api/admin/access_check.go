@@ -275,7 +275,10 @@ func (a *accessService) ListGrants(ctx context.Context, req *adminv1.ListGrantsR
 // membersOf returns the members of the groups and login methods among principals.
 func (v callerView) membersOf(known accounts, principals []string) groups {
 	members := groupsOf(v.rules().Policy())
-	members[policy.Nobody], members[policy.Htpasswd] = nil, known.subjects()
+	members[policy.Nobody] = nil
+	if slices.Contains(principals, policy.Htpasswd) {
+		members[policy.Htpasswd] = known.subjects()
+	}
 	known.addExternalMembers(members, principals)
 	return members
 }

@@ -22,18 +22,19 @@ type Elsewhere interface {
 
 // loginMethods describes how users log in to this node.
 type loginMethods struct {
-	required  bool
-	hasUser   func(string) bool
-	readUsers func() []string
-	sources   []string
-	providers Elsewhere
-	local     LocalUsers
+	required      bool
+	hasUser       func(string) bool
+	readUsers     func() []string
+	htpasswdUsers func() []string
+	sources       []string
+	providers     Elsewhere
+	local         LocalUsers
 }
 
 func (c Config) loginMethods() loginMethods {
 	l := loginMethods{required: c.Users != nil, hasUser: c.HasUser, providers: c.Elsewhere, local: c.LocalUsers}
 	if c.Users != nil {
-		l.readUsers = sync.OnceValue(c.Users)
+		l.readUsers, l.htpasswdUsers = sync.OnceValue(c.Users), c.HtpasswdUsers
 	}
 	if c.Elsewhere != nil {
 		l.sources = c.Elsewhere.Sources()

@@ -119,7 +119,8 @@ func (v callerView) checkManages(subject string) error {
 
 func (a *accessService) RotateRobot(ctx context.Context, req *adminv1.RotateRobotRequest) (*adminv1.RotateRobotResponse, error) {
 	subject, overlap := policy.KindRobot+req.GetName(), req.GetOverlap().AsDuration()
-	var known accounts
+	var former, valid []meta.SecretItem
+	var disabled bool
 	err := a.viewBeforeChange(ctx, func(v callerView) (err error) {
 		if subject, err = v.resolveRobot(subject); err != nil {
 			return err
@@ -128,14 +129,15 @@ func (a *accessService) RotateRobot(ctx context.Context, req *adminv1.RotateRobo
 		if err != nil {
 			return err
 		}
-		known, err = readAccountsOf(v.Access(), nil, subject)
+		known, err := readAccounts(v.Access(), nil)
+		former, valid, disabled = known.secretsOf(subject).generated, known.validSecrets(subject), known.isDisabled(subject)
 		return err
 	})
 	if err != nil {
 		return nil, err
 	}
 	lifetime := req.GetLifetime().AsDuration()
-	if former := known.secrets[subject]; req.GetLifetime() == nil && len(former) > 0 {
+	if req.GetLifetime() == nil && len(former) > 0 {
 		lifetime = lifetimeOf(former[len(former)-1])
 	}
 	c := &metav1.IssueSecret{
@@ -146,14 +148,14 @@ func (a *accessService) RotateRobot(ctx context.Context, req *adminv1.RotateRobo
 		Newest:       req.Newest,
 	}
 	var warnings []string
-	for _, s := range known.validSecrets(subject) {
+	for _, s := range valid {
 		outcome := "is revoked, because no overlap was requested"
 		if until := c.GetOthersExpire(); until != 0 {
 			outcome = "works until " + time.Unix(0, min(until, cmp.Or(s.GetExpires(), until))).UTC().Format(time.RFC3339)
 		}
 		warnings = append(warnings, "the former secret "+s.ID+" "+outcome)
 	}
-	if known.isDisabled(subject) {
+	if disabled {
 		warnings = append(warnings,
 			subject+" is disabled: use `pontoon robot enable "+strings.TrimPrefix(subject, policy.KindRobot)+"` to let it log in")
 	}

@@ -5,7 +5,6 @@ import (
 	"context"
 	"crypto/rand"
 	"fmt"
-	"slices"
 	"strings"
 	"time"
 
@@ -218,10 +217,12 @@ func (a *accessService) reviewEnabling(v callerView, user string) ([]string, err
 
 // checkKnownUser rejects an unknown user. verb, unless empty, is the robot command to suggest if a robot has the name.
 func (a accounts) checkKnownUser(user, verb string) error {
-	known := a.knownSubjects()
-	caseHint := caseHintAmong(known, user)
+	if a.isKnown(user) {
+		return nil
+	}
+	caseHint := caseHintAmong(a.knownSubjects(), user)
 	beforeFirstLogin := len(a.sources) > 0 && caseHint == "" && verb == "disable" // an external user can be blocked before the first login
-	if !slices.Contains(known, user) && !a.rules.Names(user) && !beforeFirstLogin {
+	if !a.rules.Names(user) && !beforeFirstLogin {
 		hint := cmp.Or(caseHint, "`pontoon user list` shows the names")
 		if name := strings.TrimPrefix(user, policy.KindUser); verb != "" && a.rules.Robot(policy.KindRobot+name) != nil {
 			hint = "for the robot, run `pontoon robot " + verb + " " + name + "`"

@@ -97,6 +97,8 @@ type Config struct {
 	Users func() []string
 	// HasUser reports whether Users contains a name, without reading all users. It may be nil.
 	HasUser func(name string) bool
+	// HtpasswdUsers returns the Users that are not local users, so that a page need not read all users. It may be nil.
+	HtpasswdUsers func() []string
 	// LocalUsers is nil if the node has no logins of its own.
 	LocalUsers LocalUsers
 	// Elsewhere describes the external identity providers. Nil means that there are none.

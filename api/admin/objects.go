@@ -145,10 +145,17 @@ func (s *objectService) ListObjects(ctx context.Context, req *adminv1.ListObject
 	})
 }
 
-// loadVisible is like load, but may omit the projects and members that the caller cannot review. They are most of all objects.
+// kindsNamedByProject are the kinds whose objects only the reviewers of the project in their name can see.
+var kindsNamedByProject = []metav1.ObjectKind{
+	metav1.ObjectKind_OBJECT_KIND_PROJECT, metav1.ObjectKind_OBJECT_KIND_MEMBER, metav1.ObjectKind_OBJECT_KIND_IMMUTABLE_TAGS,
+	metav1.ObjectKind_OBJECT_KIND_SIGNER, metav1.ObjectKind_OBJECT_KIND_SIGNATURE_RULE, metav1.ObjectKind_OBJECT_KIND_VULNERABILITY_RULE,
+	metav1.ObjectKind_OBJECT_KIND_QUOTA, metav1.ObjectKind_OBJECT_KIND_DESCRIPTION, metav1.ObjectKind_OBJECT_KIND_RETENTION_SCHEDULE,
+}
+
+// loadVisible is like load, but may omit the objects of projects that the caller cannot review.
 func (r *objectReader) loadVisible(rights policy.Rights, kind metav1.ObjectKind, first string) map[string]*adminv1.Object {
 	patterns := rights.Reach(policy.Review)
-	inProject := kind == metav1.ObjectKind_OBJECT_KIND_PROJECT || kind == metav1.ObjectKind_OBJECT_KIND_MEMBER
+	inProject := slices.Contains(kindsNamedByProject, kind)
 	if first != "" || !inProject || len(patterns) >= maxPartialLoads || slices.Contains(patterns, policy.Everything) {
 		return r.load(kind, first)
 	}

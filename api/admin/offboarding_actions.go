@@ -63,7 +63,7 @@ func (o *offboarding) endUser(action func() ([]*metav1.Command, error)) ([]*meta
 		return nil, err
 	}
 	o.warn(o.known.soleAdminWarnings(o.subject)...)
-	next, err := readAccountsOf(o.after, nil, o.subject)
+	next, err := readAccounts(o.after, nil)
 	o.out.EndedTokens = int32(len(o.known.validSecrets(o.subject)) - len(next.validSecrets(o.subject)))
 	o.out.EndedSessions = int32(len(o.known.validSessions(o.subject)) - len(next.validSessions(o.subject)))
 	return commands, err

@@ -3,7 +3,7 @@ package admin
 import (
 	"cmp"
 	"context"
-	"maps"
+	"math"
 	"slices"
 	"strings"
 
@@ -92,7 +92,7 @@ func (d departure) robotCredentials() (out []dependent, err error) {
 		shown := &adminv1.Dependent{Kind: kind, Name: name, Detail: detail, Owner: owner, State: dependentActive}
 		out = append(out, dependent{Dependent: shown, admins: admins, trust: trust})
 	}
-	for _, robot := range slices.Sorted(maps.Keys(known.secrets)) {
+	for _, robot := range known.secretOwners(policy.KindRobot, "", math.MaxInt) {
 		for _, s := range known.validSecrets(robot) {
 			creator := s.GetCreated().GetActor()
 			if d.rules().Robot(robot) != nil && (d.leaves(creator) || d.leaves(s.GetSuccessor())) {

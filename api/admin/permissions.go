@@ -23,7 +23,7 @@ func (s permissionService) ListPermissions(
 			return nil
 		}
 		var page []string
-		out.NextPageToken, err = v.pageSubjects(req, "", known.allPrincipals(), func(subject string) { page = append(page, subject) })
+		out.NextPageToken, err = v.pageSubjects(req, "", known.principalsFor(req), func(subject string) { page = append(page, subject) })
 		if err != nil {
 			return err
 		}
@@ -38,9 +38,9 @@ func (s permissionService) ListPermissions(
 	})
 }
 
-// allPrincipals returns every account, and every principal of the access policy and the projects. It may repeat them.
-func (a accounts) allPrincipals() []string {
-	principals := append(a.knownSubjects(), policy.Anonymous, policy.Everybody)
+// principalsFor returns the accounts that a page may need, and every principal of the access policy and the projects. It may repeat them.
+func (a accounts) principalsFor(req pageRequest) []string {
+	principals := append(a.knownSubjectsAfter(req.GetPageToken(), subjectsNeeded(req)), policy.Anonymous, policy.Everybody)
 	robots := allNames(a.rules.Policy().GetRobots())
 	for _, name := range a.rules.ProjectNames() {
 		project := a.rules.ProjectPolicy(name)

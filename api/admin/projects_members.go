@@ -116,7 +116,7 @@ func (v callerView) secretHolderWarnings(project, principal string) ([]string, e
 	if robot == nil || policy.OnlyProject(robot.GetOwner()) == project || !v.maySeeSecrets(principal) {
 		return nil, nil
 	}
-	known, err := readAccountsOf(v.Access(), nil, principal)
+	known, err := readAccounts(v.Access(), nil)
 	creators := known.trustAuthors(robot)
 	for _, s := range known.validSecrets(principal) {
 		creators = append(creators, s.GetCreated().GetActor())

@@ -28,15 +28,15 @@ const (
 type PersonalProjects struct {
 	ledger  meta.Ledger
 	history *nameHistory
-	users   func() []string
+	logins  func() loginMethods
 
 	mu     sync.Mutex // guards failed
 	failed time.Time
 }
 
-// NewPersonalProjects returns a PersonalProjects that uses the Ledger, the Users and the optional Audit of c.
+// NewPersonalProjects returns a PersonalProjects that uses the Ledger, HasUser or else Users, and the optional Audit of c.
 func NewPersonalProjects(c Config) *PersonalProjects {
-	return &PersonalProjects{ledger: c.Ledger, history: newNameHistory(c), users: c.Users}
+	return &PersonalProjects{ledger: c.Ledger, history: newNameHistory(c), logins: c.loginMethods}
 }
 
 // Ensure creates the personal project of an authenticated user, unless the user has been given one before. It reports whether
@@ -51,7 +51,7 @@ func (p *PersonalProjects) Ensure(ctx context.Context, id policy.Identity) (chan
 	err = p.ledger.View(ctx, meta.Read{Local: true}, func(v *meta.View) error {
 		if _, given := v.Access().PersonalProject(id.Subject); !given && v.Access().Projects() == nil && !v.Access().CachesAllNames() {
 			names = slices.DeleteFunc(personalNames(user), func(name string) bool { // leave a name to the user who is called exactly that
-				return name != user && (slices.Contains(p.users(), name) || v.Access().Account(policy.KindUser+name) != nil)
+				return name != user && (p.logins().inHtpasswd(name) || v.Access().Account(policy.KindUser+name) != nil)
 			})
 		}
 		return nil

@@ -27,18 +27,18 @@ func (q quotaService) ListQuotas(ctx context.Context, req *adminv1.ListQuotasReq
 			return cmp.Or(v.authorize(policy.List, projectPattern(req.GetProject())), err)
 		}
 		for after, more := req.GetPageToken(), true; more && err == nil; {
-			var page []meta.Standing
-			page, more, err = v.Quotas().List(after, maxPageSize)
-			for _, s := range page {
-				after = s.Project
-				if !v.rights.Allows(policy.List, projectPattern(s.Project)) {
+			var names []string
+			names, more = v.Quotas().Names(after, maxPageSize)
+			for _, after = range names {
+				if !v.rights.Allows(policy.List, projectPattern(after)) {
 					continue
 				}
 				if len(out.Projects) == n {
 					out.NextPageToken = out.Projects[n-1].GetProject()
 					return err
 				}
-				out.Projects = append(out.Projects, projectQuotaOf(s))
+				item, err = v.Quotas().Of(after)
+				out.Projects = append(out.Projects, projectQuotaOf(item))
 			}
 		}
 		return err

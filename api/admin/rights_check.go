@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -74,7 +75,8 @@ func viewAsCaller(ctx context.Context, ledger meta.Ledger, repository string, fn
 				return err
 			}
 		}
-		return s.explainAlias(repository, fn(s))
+		err = s.explainAlias(repository, fn(s))
+		return cmp.Or(v.Err(), err)
 	})
 }
 

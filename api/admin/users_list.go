@@ -10,6 +10,7 @@ import (
 	"github.com/pontoon-registry/pontoon/meta"
 	"github.com/pontoon-registry/pontoon/meta/policy"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
 // Values of LocalUser.state and LocalUser.second_factor.
@@ -35,27 +36,41 @@ func (a *accessService) ListUsers(ctx context.Context, req *adminv1.ListUsersReq
 	})
 }
 
-// selectUsers returns the known subjects that pass the filters of a request.
+// selectUsers returns known subjects that pass the filters of a request, including all that its page needs.
 func (a accounts) selectUsers(req *adminv1.ListUsersRequest) []string {
-	subjects := a.knownSubjects()
-	if req.GetName() != "" {
-		wanted := policy.KindUser + req.GetName()
-		subjects = filter(subjects, func(subject string) bool { return subject == wanted })
+	query, named := strings.ToLower(req.GetQuery()), policy.KindUser+req.GetName()
+	matches := func(subject string, u *metav1.User) bool {
+		texts := []string{strings.TrimPrefix(subject, policy.KindUser), u.GetFullName(), u.GetEmail()}
+		hasQuery := slices.ContainsFunc(texts, func(text string) bool { return strings.Contains(strings.ToLower(text), query) })
+		return hasQuery && (!req.GetNeedsReset() || a.needsReset(subject, u))
 	}
-	if query := strings.ToLower(req.GetQuery()); query != "" {
-		subjects = filter(subjects, func(subject string) bool {
-			u := a.state.User(subject)
-			texts := []string{strings.TrimPrefix(subject, policy.KindUser), u.GetFullName(), u.GetEmail()}
-			return slices.ContainsFunc(texts, func(text string) bool { return strings.Contains(strings.ToLower(text), query) })
-		})
+	switch {
+	case req.GetName() != "":
+		return filter([]string{named}, func(subject string) bool { return a.isKnown(subject) && matches(subject, a.state.User(subject)) })
+	case query == "" && !req.GetNeedsReset():
+		return a.knownSubjectsAfter(max(req.GetPageToken(), policy.KindUser), subjectsNeeded(req))
 	}
-	if req.GetNeedsReset() {
-		subjects = filter(subjects, func(subject string) bool {
-			u := describeLocalUser(a.state, a.local, subject)
-			return u.GetState() == userExpired || u.GetState() == undecryptable || u.GetSecondFactor() == undecryptable
-		})
+	local := map[string]bool{}
+	_ = a.state.EachUser(func(subject string, u *metav1.User) bool { // viewAsCaller returns the View's error
+		if subject > req.GetPageToken() && matches(subject, u) {
+			local[subject] = true
+		}
+		return true
+	})
+	return filter(a.knownSubjects(), func(subject string) bool { return local[subject] || matches(subject, nil) })
+}
+
+// needsReset reports whether a local user, which may be nil, cannot log in until an admin resets a credential.
+func (a accounts) needsReset(subject string, u *metav1.User) bool {
+	switch {
+	case u == nil || a.local == nil:
+		return false
+	case u.GetTotp() != nil && !a.local.CanDecrypt(u.GetTotp().GetSealed()):
+		return true
+	case u.GetPassword() != nil:
+		return !a.local.CanDecrypt(u.GetPassword().GetSealed())
 	}
-	return subjects
+	return a.state.PasswordLink(subject).GetExpires() <= a.now
 }
 
 // describeUser returns a user for the API. groups are the user's groups in the access policy.
@@ -69,7 +84,7 @@ func (a accounts) describeUser(subject string, groups []string) *adminv1.User {
 		Absent:     account.GetAbsent(),
 		Groups:     distinct(slices.Concat(groups, a.referencedGroups(account))),
 		Tokens:     int32(len(a.validSecrets(subject))),
-		LastUsed:   timestampOf(max(a.lastUsed[subject], account.GetLastUsed(), local.GetLastUsed())),
+		LastUsed:   timestampOf(max(a.secretsOf(subject).lastUsed, account.GetLastUsed(), local.GetLastUsed())),
 		Local:      describeLocalUser(a.state, a.local, subject),
 	}
 }

@@ -59,7 +59,7 @@ func (r *registry) newAdminAPI(mounts map[string]http.Handler) (http.Handler, er
 		c.Agents = r.fleet
 	}
 	if r.cfg.Auth.Login() {
-		c.Users, c.HasUser, c.Elsewhere = r.auth.Users, r.auth.HasUser, r.auth
+		c.Users, c.HasUser, c.HtpasswdUsers, c.Elsewhere = r.auth.Users, r.auth.HasUser, r.auth.HtpasswdUsers, r.auth
 		c.LocalUsers = localUsers{r.auth, r.trust, r.cfg.HTTP.TLS.Mode == "issued"}
 	}
 	handler, err := admin.New(c)

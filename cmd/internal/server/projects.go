@@ -20,7 +20,8 @@ func (r *registry) personalProjects() func(context.Context, policy.Identity) boo
 		r.log.Warn("projects.personal has no effect on this node", "error", err)
 		return nil
 	}
-	projects := admin.NewPersonalProjects(admin.Config{Ledger: r.ledger, Audit: r.audit, Users: func() []string { return r.auth.Users() }})
+	hasUser := func(name string) bool { return r.auth.HasUser(name) } // r.auth is set later
+	projects := admin.NewPersonalProjects(admin.Config{Ledger: r.ledger, Audit: r.audit, HasUser: hasUser})
 	return func(ctx context.Context, id policy.Identity) bool {
 		changed, err := projects.Ensure(ctx, id)
 		if err != nil {
