@@ -22,6 +22,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/opencontainers/go-digest"
 	"golang.org/x/crypto/bcrypt"
 
 	"github.com/pontoon-registry/pontoon/api/auth"
@@ -48,6 +49,7 @@ const (
 // listing has no successful request. A row is marked if its CPU time has grown faster than its response since the previous size.
 func BenchmarkLargeRegistry(b *testing.B) {
 	var previous map[string]largeSample
+	var results []largeResult
 	for size := range strings.FieldsSeq(*largeSizes) {
 		projects, err := strconv.Atoi(size)
 		if err != nil || projects < 2 {
@@ -56,11 +58,12 @@ func BenchmarkLargeRegistry(b *testing.B) {
 		b.Run(size, func(b *testing.B) {
 			l := startLargeRegistry(b, projects)
 			l.previous, previous = previous, l.samples
-			fmt.Printf("%8s %8s %8s\n", "wall ms", "CPU ms", "bytes")
 			l.timeRequests()
 			l.timeLogins()
+			results = append(results, largeResult{projects, l.samples})
 		})
 	}
+	printLargeSummary(results)
 }
 
 type largeRegistry struct {
@@ -71,32 +74,44 @@ type largeRegistry struct {
 
 type largeSample struct {
 	// wall is the median. cpu is the minimum, because it includes the client and the node's background jobs.
-	wall, cpu time.Duration
-	bytes     int
+	wall, slowest, cpu time.Duration
+	bytes              int
 }
 
 func startLargeRegistry(b *testing.B, projects int) *largeRegistry {
 	l := &largeRegistry{shop: &tenant{project: "shop", marker: "till", admin: shopAdmin, extra: "library/base"}, samples: map[string]largeSample{}}
 	var auditDir string
 	l.tenantRegistry = newTenantRegistryWith(b, func(dir, settings string) *testNode {
-		settings += "projects: {personal: true}\ngc: {schedule: never}\nscrub: {enabled: 'false'}\n" // the layers have no files
+		settings += "projects: {personal: true}\n"
+		settings += "gc: {schedule: never}\nscrub: {enabled: 'false'}\nbackup: {verify: {enabled: false}}\n" // the layers have no files
 		logPhase(b, "prepare the data", func() { prepareLargeData(b, dir, settings, projects) })
 		auditDir = largeAuditDir(b, filepath.Join(dir, "data"))
 		return startNode(b, dir, settings)
 	})
+	fmt.Printf("%8s %8s %8s %8s\n", "wall ms", "slowest", "CPU ms", "bytes")
+	browser := l.logIn(clusterAdmin)
+	for _, path := range []string{"/ui/security?q=" + rareCVE, "/ui/security?project=shop", "/ui/security"} {
+		l.measure("admin, after a restart, "+path, func(int) (int, int) { return l.fetch(browser, clusterAdmin, path) })
+	}
 	logPhase(b, "build the indexes and the security overview", func() {
-		l.await("the package index", func() bool {
+		isIndexed := func() bool {
 			return !strings.Contains(l.do(clusterAdmin, "SearchPackages", "{'name':'absent'}"), `"indexing"`)
-		})
+		}
+		isIndexed() // a request ends the throttling of the job
 		l.await("the security overview", func() bool {
-			return !strings.Contains(l.do(clusterAdmin, "GetSecurityOverview", "{'pageSize':1}"), `"incomplete"`)
+			_, code := l.call(clusterAdmin, "ExportSecurityOverview", "{'ranking':'projects'}")
+			return code != "unavailable"
 		})
+		l.await("the package index", isIndexed)
 		l.await("the index of the audit log", func() bool {
 			segments, _ := filepath.Glob(filepath.Join(auditDir, "*.gz")) // the patterns are valid
 			indexes, _ := filepath.Glob(filepath.Join(auditDir, "index", "*.index"))
 			return len(segments) > 0 && len(indexes) >= len(segments)
 		})
 	})
+	if *largePrepared != "" { // as on a restarted node, the next run finds the indexes of the audit log
+		l.keepAuditIndexes(auditDir, largeAuditDir(b, preparedDir(projects)))
+	}
 	logPhase(b, "add the users and the settings of shop", func() {
 		hash, err := bcrypt.GenerateFromPassword([]byte(tenantPassword), bcrypt.MinCost)
 		l.must(err)
@@ -107,16 +122,44 @@ func startLargeRegistry(b *testing.B, projects int) *largeRegistry {
 		l.do(clusterAdmin, "ImportUsers", "{'htpasswd':'"+base64.StdEncoding.EncodeToString(users)+"'}")
 		l.fill(l.shop)
 		l.do(clusterAdmin, "SetQuota", "{'project':'shop','quota':{'tags':100000}}")
+		l.pushSBOM("shop/listed")
 		isolation{tenantRegistry: l.tenantRegistry}.rename("shop/old", "shop/arrived")
 	})
 	return l
+}
+
+const largeSBOM = `{"bomFormat":"CycloneDX","specVersion":"1.5","components":[{"type":"library","name":"openssl","version":"3"}]}`
+
+func (l *largeRegistry) pushSBOM(repository string) {
+	image, d := l.push(l.shop, repository, "v1", ""), digest.FromString(largeSBOM)
+	l.v2(shopAdmin, http.MethodPost, repository+"/blobs/uploads/?digest="+d.String(), largeSBOM)
+	blob := fmt.Sprintf(`{"mediaType":"application/vnd.cyclonedx+json","digest":%q,"size":%d}`, d, len(largeSBOM))
+	tag := strings.Replace(image, ":", "-", 1) + ".sbom"
+	l.v2(shopAdmin, http.MethodPut, repository+"/manifests/"+tag, `{"schemaVersion":2,"config":`+blob+`,"layers":[`+blob+`]}`)
+}
+
+func preparedDir(projects int) string {
+	return filepath.Join(*largePrepared, fmt.Sprint("projects-", projects))
+}
+
+// keepAuditIndexes copies the indexes of the segments that the directory to has.
+func (l *largeRegistry) keepAuditIndexes(from, to string) {
+	l.must(os.MkdirAll(filepath.Join(to, "index"), 0o750))
+	segments, err := filepath.Glob(filepath.Join(to, "*.gz"))
+	l.must(err)
+	for _, segment := range segments {
+		name := filepath.Join("index", filepath.Base(to)+"@"+filepath.Base(segment)+".index")
+		content, err := os.ReadFile(filepath.Join(from, name))
+		l.must(err)
+		l.must(os.WriteFile(filepath.Join(to, name), content, 0o600))
+	}
 }
 
 // prepareLargeData creates the node's data directory, or copies that of an earlier run.
 func prepareLargeData(b *testing.B, dir, settings string, projects int) {
 	must := (&largeGenerator{b: b}).must
 	copyAll := func(from, to string) { must(exec.CommandContext(b.Context(), "cp", "-a", from, to).Run()) }
-	data, kept := filepath.Join(dir, "data"), filepath.Join(*largePrepared, fmt.Sprint("projects-", projects))
+	data, kept := filepath.Join(dir, "data"), preparedDir(projects)
 	if info, err := os.Stat(kept); *largePrepared != "" && err == nil && time.Since(info.ModTime()) < preparedLifetime {
 		copyAll(kept, data)
 		return
@@ -163,21 +206,24 @@ func logPhase(t testing.TB, name string, do func()) {
 	fmt.Printf("%s: %.0f s, with %.0f s of CPU\n", name, wall.Seconds(), cpu.Seconds())
 }
 
-// measure prints the times of a request, and reports whether it succeeded. Rejections are timed too.
+// measure prints the times of a request, and reports whether its status is 200. Rejections and redirects are timed too.
 func (l *largeRegistry) measure(name string, request func(round int) (status, bytes int)) bool {
 	if !regexp.MustCompile(*largeOnly).MatchString(name) {
 		return true
 	}
-	var walls, cpus [largeRounds]time.Duration
+	rounds := largeRounds
+	if isCSVExport(name) {
+		rounds = 1
+	}
+	walls, cpus := make([]time.Duration, rounds), make([]time.Duration, rounds)
 	var status, bytes int
-	for i := range largeRounds {
+	for i := range rounds {
 		walls[i], cpus[i] = timeOf(l.t, func() { status, bytes = request(i) })
 	}
-	slices.Sort(walls[:])
-	slices.Sort(cpus[:])
-	s, notes := largeSample{walls[largeRounds/2], cpus[0], bytes}, ""
+	slices.Sort(walls)
+	s, notes := largeSample{walls[rounds/2], walls[rounds-1], slices.Min(cpus), bytes}, ""
 	l.samples[name] = s
-	if status >= http.StatusBadRequest {
+	if status != http.StatusOK {
 		notes = fmt.Sprintf(" (status %d)", status)
 	}
 	if p, known := l.previous[name]; known && s.cpu > largeTarget/10 {
@@ -186,25 +232,32 @@ func (l *largeRegistry) measure(name string, request func(round int) (status, by
 			notes += fmt.Sprintf(" GROWS %.0f times", growth)
 		}
 	}
-	isSlow := s.wall > largeTarget && !exportName.MatchString(name)
+	isSlow := s.wall > largeTarget && !isCSVExport(name)
 	if isSlow || status >= http.StatusInternalServerError {
 		notes += " FAILS"
 		l.t.Fail()
 	}
-	fmt.Printf("%8.1f %8.1f %8d %s%s\n", s.wall.Seconds()*1000, s.cpu.Seconds()*1000, s.bytes, name, notes)
-	return status < http.StatusBadRequest
+	fmt.Printf("%8.1f %8.1f %8.1f %8d %s%s\n", s.wall.Seconds()*1000, s.slowest.Seconds()*1000, s.cpu.Seconds()*1000, s.bytes, name, notes)
+	return status == http.StatusOK
 }
 
-var largeVisitors = []struct{ role, user string }{{"admin", clusterAdmin}, {"member", shopAdmin}}
+// largeVisitors make the requests that start with their prefix. The first two are in the htpasswd file, and have no account pages.
+var largeVisitors = []struct{ role, user, prefix string }{
+	{"admin", clusterAdmin, ""}, {"member", shopAdmin, ""}, {"local user", largeUser(largeUsers), "/ui/account"},
+}
 
 func (l *largeRegistry) timeRequests() {
 	var tokens struct{ Tokens []struct{ ID string } }
 	l.must(json.Unmarshal([]byte(l.do(shopAdmin, "ListTokens", "")), &tokens))
 	requests, missing := l.requests()
+	placeholders := strings.NewReplacer("$token", tokens.Tokens[0].ID, "$sbom", digest.FromString(largeSBOM).String())
 	for _, v := range largeVisitors {
 		browser := l.logIn(v.user)
 		for _, request := range slices.Sorted(maps.Keys(requests)) {
-			expanded := strings.ReplaceAll(l.expand(l.shop, request), "$token", tokens.Tokens[0].ID)
+			if !strings.HasPrefix(request, v.prefix) {
+				continue
+			}
+			expanded := placeholders.Replace(l.expand(l.shop, request))
 			isJob := v.user == clusterAdmin && slices.Contains(wholeRegistryJobs, request)
 			if isJob || l.measure(v.role+" "+request, func(int) (int, int) { return l.fetch(browser, v.user, expanded) }) {
 				delete(missing, requests[request])

@@ -23,6 +23,7 @@ const largeRequests = `
 /ui/manifests?repository=shop/service-0
 /ui/delete?repository=shop/service-0&tag=dev-5
 /ui/delete?repository=shop/service-0
+/ui/retention/plan
 /ui/storage
 /ui/storage?repositories=shop/service-0
 /ui/security?project=shop
@@ -36,6 +37,8 @@ const largeRequests = `
 /ui/security/packages?name=openssl
 /ui/admin/audit?period=8760h&user=user:absent
 /ui/projects/shop/audit?export=incomplete
+/ui/projects/shop/audit
+/ui/sbom?repository=shop/listed&reference=v1&document=$sbom
 /ui/admin/users?q=absent
 /ui/admin/users/show?name=dev-00000
 /ui/admin/users/edit?name=dev-00000
@@ -45,9 +48,10 @@ const largeRequests = `
 /ui/admin/users/hand-over?name=dev-00000
 /ui/admin/users/group/remove?name=vault-staff
 /ui/admin/access/remove?name=till-public
-/ui/admin/caches/remove?repositories=shop/hub/**
+/ui/admin/caches/remove?name=shop/hub/**
 /ui/projects/crew-0000/members/remove?subject=user:dev-00001
 /ui/projects/crew-0000/policies/remove?kind=vulnerability-rule&name=no-critical
+DownloadSbom {'repository':'shop/listed','reference':'v1','document':'$sbom'}
 DescribeUser {'name':'dev-00000'}
 ListUsers {'query':'absent'}
 ListRepositories {'order':'ORDER_LARGEST'}
@@ -57,13 +61,21 @@ SuggestMembers {'project':'shop','kind':'user','prefix':'zz'}
 var (
 	// listingName finds the listings that lack the option NO_SIDE_EFFECTS.
 	listingName = regexp.MustCompile(`^(List|Get|Search|Describe|Explain|Plan|Measure)`)
-	// exportName finds the requests that return a whole list in large batches. They are timed, but have no target.
-	exportName = regexp.MustCompile(`(?i)export`)
-	// wholeRegistryJobs read every image or layer by definition. They are not timed for the admin.
-	wholeRegistryJobs = []string{"/ui/admin/gc/plan", "/ui/storage?by=tag", "PlanCycle {}", "MeasureSpace {}", "PlanRetention {}"}
-	// unavailable lists the routes and methods that need not succeed, because the registry lacks their subject.
-	unavailable = []string{"/", "GET /ui/login/oidc", "GET /ui/login/callback/{provider}", "GET /ui/sbom", "DownloadSbom"}
+	// wholeRegistryJobs return totals for which they must read every layer or tag. They are not timed for the admin.
+	wholeRegistryJobs = []string{"/ui/admin/gc/plan", "/ui/retention/plan", "/ui/storage?by=tag", "PlanCycle {}", "MeasureSpace {}"}
+	// unavailable lists the routes that need not respond with 200.
+	unavailable = []string{
+		"/", "GET /ui/admin", // an error page and a redirect
+		"GET /ui/login/oidc", "GET /ui/login/callback/{provider}", // the registry has no identity provider
+		"GET /ui/admin/users/imported/retire", // nor secrets from Harbor
+	}
 )
+
+// isCSVExport reports whether a request downloads a whole list from the console. It is timed once and has no target, because the
+// console holds back the first MiB.
+func isCSVExport(request string) bool {
+	return strings.Contains(request, "/export?") || strings.Contains(request, "?export=")
+}
 
 // requests returns the route or method of each request to time, and the set of all pages and listings.
 func (l *largeRegistry) requests() (requests map[string]string, routes map[string]bool) {
