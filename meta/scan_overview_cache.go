@@ -161,7 +161,7 @@ func (s summarizer) repository(name string) *repositorySummary {
 		return old
 	}
 	if hasSameManifests && !s.hasResultsAfter(old, old.index) {
-		next.manifests, next.precomputed = old.manifests, old.precomputed // with the newer index, the next call need not check each manifest
+		next.manifests, next.precomputed = old.manifests, old.precomputed // with the newer index, the next call checks no manifest
 		s.repositories[name] = next
 		return next
 	}
