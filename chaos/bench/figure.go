@@ -25,6 +25,13 @@ func Median(name string) Figure {
 	return Figure{Name: name, Lower: true, Of: func(t Turn) float64 { return t.P50 }}
 }
 
+// CPUTime returns the metric for the CPU time of the side's processes per operation.
+func CPUTime() Figure {
+	return Figure{Name: "CPU each, ms", Lower: true, NoRatio: true, Of: func(t Turn) float64 {
+		return 1000 * t.CPU / float64(max(t.Operations, 1))
+	}}
+}
+
 // Tail returns the metric for 99th-percentile latency.
 func Tail() Figure {
 	return Figure{Name: "p99, ms", Lower: true, Of: func(t Turn) float64 { return t.P99 }}

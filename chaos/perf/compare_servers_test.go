@@ -83,6 +83,9 @@ func (h *comparison) compare(name string, load func() bench.Load) {
 	}
 	l := load()
 	l.Name, l.Title = name, l.Title+", "+h.what
+	if !h.harbor { // the harness does not own Harbor's processes
+		l.Figures = append(l.Figures, bench.CPUTime())
+	}
 	result := l.Run(h.t.Context(), *benchRounds)
 	h.t.Log(result)
 	if ours := result.Sides[0]; ours.Failure != "" {
