@@ -19,8 +19,10 @@ import (
 )
 
 const (
-	// writeBuffer is the size of each writer's buffer, in bytes.
-	writeBuffer = 256 << 10
+	// writeBuffer is the size of each writer's buffer, in bytes. The larger writes of a fast upload bypass it.
+	writeBuffer = 64 << 10
+	// An early sync starts after at least this many new bytes. The step grows with the attempt, so large layers need fewer syncs.
+	minSyncStep, maxSyncStep = 1 << 20, 8 << 20
 	// maxPieces limits the pieces of an upload, to keep its record in the metadata store small.
 	maxPieces = 4096
 	// A resuming attempt copies the last piece if it is below a threshold (FS-5). The threshold doubles from smallPiece
@@ -50,6 +52,9 @@ type writer struct {
 	synced int64
 	// reported is the highest length of the file that the metadata store may have accepted.
 	reported int64
+	// earlySyncs runs one early sync at a time, and keeps the first error. The last began after earlyFrom bytes of the attempt.
+	earlySyncs errgroup.Group
+	earlyFrom  int64
 }
 
 // mark is a position in the file at which a Save may end, with the checksum up to there.
@@ -71,6 +76,7 @@ func (s *Store) Writer(ctx context.Context, a blobs.Attempt) (blobs.Writer, erro
 		return nil, fmt.Errorf("resume %s: %w", a.Key(0), err)
 	}
 	w := &writer{s: s, attempt: a, base: a.From, key: a.Key(0)}
+	w.earlySyncs.SetLimit(1)
 	if f != nil {
 		last := w.popLastPiece()
 		w.key, w.size, w.sum, w.synced, w.reported = last.Key, last.Size, last.CRC32C, last.Size, last.Size
@@ -91,7 +97,7 @@ func (s *Store) Writer(ctx context.Context, a blobs.Attempt) (blobs.Writer, erro
 	return w, nil
 }
 
-// bufferSize returns the size of an attempt's buffer. A full buffer would be half of all memory that a small push allocates.
+// bufferSize returns the size of an attempt's buffer. A small push needs no full buffer.
 func bufferSize(a blobs.Attempt) int {
 	if a.Length < 0 {
 		return writeBuffer
@@ -207,7 +213,22 @@ func (w *writer) Write(b []byte) (int, error) {
 	if w.err != nil {
 		return total, fmt.Errorf("write %s: %w", w.key, w.err)
 	}
+	w.syncEarly()
 	return total, nil
+}
+
+// syncEarly starts a sync in the background, so that the disk works while more bytes are received and hashed. It only shortens the
+// sync of the next Save or Close, and does not replace it.
+func (w *writer) syncEarly() {
+	written := w.base.Size + w.size - w.attempt.From.Size
+	step := min(max(written/8, minSyncStep), maxSyncStep)
+	endsSoon := w.attempt.Length >= 0 && w.attempt.Length-written < minSyncStep/2
+	if written-w.earlyFrom < step || endsSoon {
+		return
+	}
+	if w.earlySyncs.TryGo(w.f.Sync) {
+		w.earlyFrom = written
+	}
 }
 
 // fail ends the attempt and records its first error. After a failed write or fsync the end of the file is undefined, and
@@ -216,6 +237,7 @@ func (w *writer) fail(err error) {
 	if w.err == nil {
 		w.err = translateError(err)
 	}
+	_ = w.earlySyncs.Wait()                    // nothing more is reported as durable
 	remove := w.synced == 0 && !w.isReplaced() // never saved, so the metadata store does not reference it
 	_ = w.f.Close()                            // the first error takes precedence
 	if remove {
@@ -262,6 +284,7 @@ func (w *writer) sync(size int64) error {
 	default:
 		err = w.f.Sync()
 	}
+	err = cmp.Or(err, w.earlySyncs.Wait()) // the kernel reports a failed write to only one sync
 	if err != nil {
 		w.fail(err)
 		return w.err
@@ -319,7 +342,8 @@ func (w *writer) Abandon() {
 		w.fail(errEnded)
 	default:
 		w.err = errEnded
-		if errors.Join(w.f.Truncate(w.reported), w.f.Close()) == nil { // otherwise the next attempt starts a new piece
+		err := errors.Join(w.earlySyncs.Wait(), w.f.Truncate(w.reported), w.f.Close())
+		if err == nil { // otherwise the next attempt starts a new piece
 			w.s.release(w.key)
 		}
 	}
