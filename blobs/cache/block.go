@@ -85,6 +85,9 @@ func (l layout) blocks() int64 { return (l.size + blockSize - 1) / blockSize }
 // length returns the length of the complete file.
 func (l layout) length() int64 { return l.size + l.blocks()*trailerSize }
 
+// lengthOf returns the length of the blocks from first to before end, including their trailers.
+func (l layout) lengthOf(first, end int64) int64 { return min(end*stride, l.length()) - first*stride }
+
 // diskUsage returns the file's length, rounded up to whole pages.
 func (l layout) diskUsage() int64 { return (l.length() + 4095) &^ 4095 }
 

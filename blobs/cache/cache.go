@@ -20,6 +20,9 @@ type Cache struct {
 	disk    disk
 	space   func(dir string) (space, error)
 	buffers sync.Pool
+	// batches holds the unused buffers of the type blockBatch, and batchSlots a token for each one in use.
+	batches    sync.Pool
+	batchSlots chan struct{}
 	// admitted holds the fills that Run has yet to start. Its capacity is Config.Fills, so sends never block.
 	admitted chan *fill
 	// wake triggers a maintenance round.
@@ -103,6 +106,7 @@ func New(cfg Config) (*Cache, error) {
 		admitted:    make(chan *fill, cfg.Fills),
 		wake:        make(chan struct{}, 1),
 		peerSlots:   make(chan struct{}, maxPeerRequests),
+		batchSlots:  make(chan struct{}, maxBatchedReaders),
 		peerBackoff: map[string]time.Time{},
 		received:    map[string]int64{},
 		needsPurge:  true,
@@ -111,6 +115,7 @@ func New(cfg Config) (*Cache, error) {
 	c.entries, c.requests.seed, c.limit, c.maxFiles = map[string]*entry{}, maphash.MakeSeed(), cfg.Size, maxEntries
 	c.arrivals, c.plainLRU = map[*entry]string{}, cfg.LRU
 	c.buffers.New = func() any { return new(block) }
+	c.batches.New = func() any { return new(blockBatch) }
 	return c, nil
 }
 

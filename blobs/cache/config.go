@@ -63,7 +63,8 @@ type Config struct {
 	Transit int64
 	// Keep is the space that must remain free on the file system, in bytes.
 	Keep int64
-	// Fills limits concurrent fills. Each uses two file descriptors and about 1.5 MiB. Default and maximum: 64.
+	// Fills limits concurrent fills. Each uses two file descriptors and about 1.5 MiB, and eight may use 2 MiB more.
+	// Default and maximum: 64.
 	Fills int
 	// LRU evicts the least recently used layers, whatever their size and number of requests. It suits a host, which requests
 	// each layer once. By default, a layer replaces only layers that were not requested more often, and small layers are protected.

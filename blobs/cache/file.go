@@ -16,6 +16,15 @@ var (
 	errStalled = fmt.Errorf("the cache fill has received no data for %v", stallTimeout)
 )
 
+const (
+	// readBatch is the number of blocks in one disk read of a large layer.
+	readBatch = 8
+	// maxBatchedReaders limits the readers with a buffer of that size. The others read one block at a time.
+	maxBatchedReaders = 8
+)
+
+type blockBatch [readBatch * stride]byte
+
 // file is one reader's handle on an entry. It is not safe for concurrent use.
 type file struct {
 	c *Cache
@@ -25,8 +34,10 @@ type file struct {
 	// in is opened when the first block is read.
 	in   *os.File
 	pace pace
-	// buffer holds the most recently read block.
-	buffer *block
+	// buffer is a block or a blockBatch.
+	buffer []byte
+	// hung is true if a disk call may still write to buffer.
+	hung bool
 }
 
 // await blocks until block i is readable.
@@ -60,14 +71,17 @@ func (f *file) await(ctx context.Context, i int64) error {
 	}
 }
 
-// read waits for block i and returns its bytes and the hash state after them. Both are valid until the next call.
-func (f *file) read(ctx context.Context, i int64) (bytes, state []byte, err error) {
-	if err := f.await(ctx, i); err != nil {
+// read waits for the block first. It returns the bytes of that block and possibly of later ones, and the hash state after them. Both are
+// valid until the next call. It reads no block that starts at or after the offset limit. After an error, the caller must close the file.
+func (f *file) read(ctx context.Context, first, limit int64) (bytes, state []byte, err error) {
+	if err := f.await(ctx, first); err != nil {
 		return nil, nil, err
 	}
+	end := (limit + blockSize - 1) / blockSize
 	if f.buffer == nil {
-		f.buffer = f.c.buffers.Get().(*block)
+		f.buffer = f.newBuffer(end - first)
 	}
+	f.c.locked(func() { end = min(end, f.ready, first+int64(len(f.buffer)/stride)) })
 	// A reader of blocks in the page cache never blocks and would run for a full 10 ms time slice. Hundreds of such
 	// readers would delay Raft's heartbeats.
 	runtime.Gosched()
@@ -77,13 +91,13 @@ func (f *file) read(ctx context.Context, i int64) (bytes, state []byte, err erro
 		f.in, err = callDisk(&f.c.disk, "open", func() (*os.File, error) { return os.Open(path) }, f.c.disk.close)
 	}
 	if err == nil {
-		bytes, state, err = f.readBlock(i, f.buffer)
+		bytes, state, err = f.readBlocks(first, end)
 	}
 	switch {
 	case err == nil:
 		return bytes, state, f.pace.record(began, len(bytes), callTimeout)
 	case errors.Is(err, errDiskTimeout):
-		f.buffer = nil // the hung call may still write to it
+		f.hung = true
 	case errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE): // does not mean that the file is damaged
 	default:
 		f.dropDamaged(ctx, err)
@@ -91,13 +105,31 @@ func (f *file) read(ctx context.Context, i int64) (bytes, state []byte, err erro
 	return nil, nil, err
 }
 
-// readBlock reads block i into b and verifies it (CACHE-2).
-func (f *file) readBlock(i int64, b *block) (bytes, state []byte, err error) {
-	in, into := f.in, b[:f.bytesOf(i)+trailerSize]
-	if err := f.c.disk.do("read", func() error { _, err := in.ReadAt(into, i*stride); return err }); err != nil {
+// readBlocks reads and verifies the blocks from first to before end (CACHE-2), and removes the trailers between their bytes.
+func (f *file) readBlocks(first, end int64) (bytes, state []byte, err error) {
+	in, into := f.in, f.buffer[:f.lengthOf(first, end)]
+	if err := f.c.disk.do("read", func() error { _, err := in.ReadAt(into, first*stride); return err }); err != nil {
 		return nil, nil, err
 	}
-	return f.unseal(i, b)
+	bytes, state, err = f.unseal(first, (*block)(f.buffer))
+	n := len(bytes)
+	for i := first + 1; i < end && err == nil; i++ {
+		bytes, state, err = f.unseal(i, (*block)(f.buffer[(i-first)*stride:]))
+		n += copy(f.buffer[n:], bytes)
+	}
+	return f.buffer[:n], state, err
+}
+
+// newBuffer returns the buffer for a reader of the given number of blocks.
+func (f *file) newBuffer(blocks int64) []byte {
+	if f.size >= largeFill && blocks > 1 {
+		select {
+		case f.c.batchSlots <- struct{}{}:
+			return f.c.batches.Get().(*blockBatch)[:]
+		default:
+		}
+	}
+	return f.c.buffers.Get().(*block)[:]
 }
 
 // dropDamaged drops an entry whose file is unreadable or corrupt.
@@ -117,7 +149,44 @@ func (f *file) close() {
 	if f.in != nil {
 		f.c.disk.close(f.in)
 	}
-	if f.buffer != nil {
-		f.c.buffers.Put(f.buffer)
+	batched := len(f.buffer) > stride
+	if batched {
+		<-f.c.batchSlots
 	}
+	switch {
+	case f.buffer == nil || f.hung:
+	case batched:
+		f.c.batches.Put((*blockBatch)(f.buffer))
+	default:
+		f.c.buffers.Put((*block)(f.buffer))
+	}
+}
+
+// ReadCached fills p with the bytes of a cached layer, starting at offset. It is like Answer with Question.Fill, but allocates no
+// response. Its errors wrap ErrNotHere.
+func (c *Cache) ReadCached(ctx context.Context, digest string, p []byte, offset int64) error {
+	e, _ := c.acquireForPeer(ctx, Question{Digest: digest, Offset: offset, Fill: true})
+	if e == nil {
+		return ErrNotHere
+	}
+	f := &file{c: c, entry: e}
+	defer f.close()
+	return f.readForPeer(ctx, p, offset)
+}
+
+// readForPeer fills p with the bytes at offset.
+func (f *file) readForPeer(ctx context.Context, p []byte, offset int64) error {
+	limit := offset + int64(len(p))
+	if limit > f.size {
+		return fmt.Errorf("%w: offset %d is outside its %d bytes", ErrNotHere, limit, f.size)
+	}
+	for offset < limit {
+		bytes, _, err := f.read(ctx, offset/blockSize, limit)
+		if err != nil {
+			return fmt.Errorf("%w: %w", ErrNotHere, err)
+		}
+		n := copy(p, bytes[offset%blockSize:])
+		p, offset = p[n:], offset+int64(n)
+	}
+	return nil
 }

@@ -110,12 +110,34 @@ func (f *fill) write(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	q, downloaded := f.newQueue(), make(chan error, 1)
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	go func() {
+		defer close(q.due)
+		downloaded <- f.download(ctx, hasher, q)
+	}()
+	if err := f.writeQueued(ctx, q); err != nil {
+		cancel()
+		return errors.Join(err, <-downloaded)
+	}
+	if err := <-downloaded; err != nil {
+		return err
+	}
+	return f.flush(f.length(), true)
+}
+
+// download fetches, hashes and seals the remaining blocks, and adds them to q.
+func (f *fill) download(ctx context.Context, hasher *digester, q *blockQueue) error {
 	began := time.Now()
 	if !f.arrival && f.from == peersFirst {
 		f.peers = f.c.newPeerReader(f.layout)
 	}
-	b := new(block) // not pooled, because a hung write would keep using it
 	for i := f.first; i < f.blocks(); i++ {
+		b, err := q.reserve(ctx, i)
+		if err != nil {
+			return err
+		}
 		bytes := b[:f.bytesOf(i)]
 		if err := f.fetch(ctx, bytes); err != nil {
 			return err
@@ -126,15 +148,12 @@ func (f *fill) write(ctx context.Context) error {
 			f.peers.reportCorrupt(ctx)
 			return fmt.Errorf("fill %s: %w", f.digest, blobs.ErrCorrupt)
 		}
-		sealed, err := f.seal(i, b, hasher.Hash)
-		if err != nil {
+		if _, err := f.seal(i, b, hasher.Hash); err != nil {
 			return err
 		}
-		if err := f.writeBlock(ctx, i, sealed, last || f.peers.supplier == "" || time.Since(began) >= holdBack); err != nil {
-			return err
-		}
+		q.add(i, last || f.peers.supplier == "" || time.Since(began) >= holdBack)
 	}
-	return f.flush(f.length(), true)
+	return nil
 }
 
 // create frees space, creates the file and returns the hash of no bytes.
@@ -276,8 +295,8 @@ func (f *fill) fetch(ctx context.Context, p []byte) error {
 	return err
 }
 
-// writeBlock writes block i. If publish is set, it makes that block and all earlier ones readable.
-func (f *fill) writeBlock(ctx context.Context, i int64, sealed []byte, publish bool) error {
+// writeBlocks writes consecutive blocks, starting with block i, and then makes the blocks before ready readable.
+func (f *fill) writeBlocks(ctx context.Context, i int64, sealed []byte, ready int64) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
@@ -292,8 +311,8 @@ func (f *fill) writeBlock(ctx context.Context, i int64, sealed []byte, publish b
 	c.locked(func() {
 		c.recordWrite(f.entry, int64(len(sealed)))
 		f.lastProgress, fills = time.Now(), c.stats.Fills
-		if publish {
-			f.ready = i + 1
+		if ready > f.ready {
+			f.ready = ready
 			f.notify()
 		}
 	})

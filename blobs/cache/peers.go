@@ -81,18 +81,15 @@ func (c *Cache) Answer(ctx context.Context, q Question) ([]byte, error) {
 	}
 	f := &file{c: c, entry: e, arrival: q.Arrival != ""}
 	defer f.close()
-	var piece []byte
 	first := q.Offset / blockSize
-	for i, end := first, first+1; i < end; i++ {
-		bytes, _, err := f.read(ctx, i)
-		if err != nil {
-			return nil, fmt.Errorf("%w: %w", ErrNotHere, err)
-		}
-		if i == first {
-			c.locked(func() { end = min(first+pieceBlocks, e.ready) })
-			bytes, piece = bytes[q.Offset%blockSize:], make([]byte, 0, min(end*blockSize, e.size)-q.Offset)
-		}
-		piece = append(piece, bytes...)
+	if err := f.await(ctx, first); err != nil {
+		return nil, fmt.Errorf("%w: %w", ErrNotHere, err)
+	}
+	var end int64
+	c.locked(func() { end = min(first+pieceBlocks, e.ready) })
+	piece := make([]byte, min(end*blockSize, e.size)-q.Offset)
+	if err := f.readForPeer(ctx, piece, q.Offset); err != nil {
+		return nil, err
 	}
 	c.locked(func() { c.stats.ToPeers += uint64(len(piece)) })
 	return piece, nil

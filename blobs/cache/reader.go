@@ -81,7 +81,7 @@ func (r *reader) Ready() error {
 
 // fromFile returns the next bytes from the file. It returns no bytes and no error if it falls back to the source.
 func (r *reader) fromFile() ([]byte, error) {
-	bytes, state, err := r.nextBlock()
+	bytes, state, err := r.nextBlocks()
 	if r.ctx.Err() != nil {
 		return nil, context.Cause(r.ctx)
 	}
@@ -103,15 +103,19 @@ func (r *reader) fromFile() ([]byte, error) {
 	return bytes, nil
 }
 
-// nextBlock reads the block that contains the next byte.
-func (r *reader) nextBlock() (bytes, state []byte, err error) {
+// nextBlocks reads the block that contains the next byte, and possibly later ones.
+func (r *reader) nextBlocks() (bytes, state []byte, err error) {
 	i, began := r.pos/blockSize, time.Now()
-	if r.file.arrival && i == (r.end-1)/blockSize {
+	last, limit := (r.end-1)/blockSize, r.end
+	if r.file.arrival && i < last { // CACHE-8: the last block is read separately, after the wait below
+		limit = last * blockSize
+	}
+	if r.file.arrival && i == last {
 		if err := r.awaitVerification(); err != nil {
 			return nil, nil, err
 		}
 	}
-	if bytes, state, err = r.file.read(r.ctx, i); err == nil && !r.file.arrival {
+	if bytes, state, err = r.file.read(r.ctx, i, limit); err == nil && !r.file.arrival {
 		err = r.filePace.record(began, len(bytes), slowFillTimeout)
 	}
 	return bytes, state, err
@@ -183,6 +187,21 @@ func (r *reader) Send(w io.Writer) (int, error) {
 	n, err := w.Write(r.ready)
 	r.ready = r.ready[n:]
 	return n, err
+}
+
+// WriteTo implements io.WriterTo, so that io.Copy needs no buffer.
+func (r *reader) WriteTo(w io.Writer) (written int64, _ error) {
+	for len(r.ready) > 0 || r.pos < r.end {
+		if err := r.Ready(); err != nil {
+			return written, err
+		}
+		n, err := r.Send(w)
+		written += int64(n)
+		if err != nil {
+			return written, err
+		}
+	}
+	return written, nil
 }
 
 // Close implements io.Closer.
