@@ -127,6 +127,18 @@ func (h *comparison) layerPulls(size int64) func() bench.Load {
 	}
 }
 
+// parallelPulls is like layerPulls with two clients that read 8 KiB at a time, as io.Copy to io.Discard does. On a small machine, the
+// clients then compete with the server for the CPU, so the servers differ less.
+func (h *comparison) parallelPulls(size int64) func() bench.Load {
+	return func() bench.Load {
+		side := h.pulling(layerSize(size), false, func(ctx context.Context, e *contender, path string, l *bench.Layer) bench.Work {
+			return bench.For(ctx, 2, turnDuration(2*time.Second), e.client.WithReadSize(8<<10).Pull(path, l))
+		})
+		return bench.Load{Title: "pull a layer of " + inMiB(layerSize(size)) + ", 2 at once with reads of 8 KiB",
+			Figures: []bench.Figure{bench.Throughput()}, Sides: h.each(side)}
+	}
+}
+
 // pullOnce returns a turn in which the clients each pull the layer once, concurrently.
 func pullOnce(clients int) func(context.Context, *contender, string, *bench.Layer) bench.Work {
 	return func(ctx context.Context, e *contender, path string, l *bench.Layer) bench.Work {
