@@ -43,7 +43,8 @@ func (k *Keeper) SaveFile(
 	}
 	if err = opened(id); err == nil {
 		err = k.view(ctx, func(v *meta.View) (err error) {
-			out, err = WriteFile(ctx, v, k.cfg.Release, w, nil)
+			slow := newThrottle(k.cfg.Ledger)
+			out, err = WriteFile(ctx, v, k.cfg.Release, w, func(int64) { slow.step(ctx) })
 			return err
 		})
 	}

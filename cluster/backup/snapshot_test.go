@@ -41,8 +41,11 @@ func TestBucketSnapshotRoundTrip(t *testing.T) {
 		t.Fatal(err)
 	}
 	m := s.Manifest()
-	if len(m.Chunks) != 2 || m.Index != p.Index || m.Rows["manifest"] != 150 || m.ClusterID != "c0" || len(progress) != 2 {
-		t.Errorf("manifest %+v, progress %v", m, progress)
+	if len(m.Chunks) != 2 || m.Index != p.Index || m.Rows["manifest"] != 150 || m.ClusterID != "c0" {
+		t.Errorf("manifest %+v", m)
+	}
+	if len(progress) < 50 || progress[len(progress)-1] != m.Stored() { // throttling needs small steps
+		t.Errorf("progress %v, want a call for each block, up to %d", progress, m.Stored())
 	}
 	if !bytes.Equal(s.SHA256(), w.SHA256) || s.Size() != w.Size || s.Size() != sizeIn(t, archive) {
 		t.Errorf("size %d, %d were written, %d are there", s.Size(), w.Size, sizeIn(t, archive))

@@ -47,7 +47,7 @@ type Written struct {
 }
 
 // write writes a snapshot of the state that v sees: first the chunks, then the manifest. If progress is not nil, it is
-// called with the number of bytes stored so far.
+// called with the number of bytes stored so far, after each compressed block and each chunk.
 func write(ctx context.Context, v *meta.View, release string, to sink, progress func(stored int64)) (*Written, error) {
 	system, err := v.System()
 	if err != nil {
@@ -60,9 +60,10 @@ func write(ctx context.Context, v *meta.View, release string, to sink, progress 
 		Chain: hex.EncodeToString(v.Hash()), Release: release,
 	}
 	c := &chunkWriter{ctx: ctx, to: to, progress: progress}
-	// With one goroutine, the same input gives the same bytes (BACKUP-2) and no goroutine can leak.
+	// With one goroutine, the same input gives the same bytes (BACKUP-2) and no goroutine can leak. A higher level saves little
+	// space, because much of the state consists of digests.
 	packed, err := zstd.NewWriter(c,
-		zstd.WithEncoderConcurrency(1), zstd.WithEncoderLevel(zstd.SpeedDefault), zstd.WithWindowSize(compressionWindow))
+		zstd.WithEncoderConcurrency(1), zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithWindowSize(compressionWindow))
 	if err != nil {
 		return nil, fmt.Errorf("begin backup: %w", err)
 	}
@@ -113,6 +114,7 @@ func (c *chunkWriter) Write(p []byte) (int, error) {
 			}
 		}
 	}
+	c.reportProgress()
 	return n, nil
 }
 
@@ -134,10 +136,14 @@ func (c *chunkWriter) flush() error {
 	c.chunks = append(c.chunks, chunk)
 	c.stored += chunk.Size
 	c.buf = c.buf[:0]
+	c.reportProgress()
+	return nil
+}
+
+func (c *chunkWriter) reportProgress() {
 	if c.progress != nil {
 		c.progress(c.stored)
 	}
-	return nil
 }
 
 // countingWriter counts the bytes written through it.

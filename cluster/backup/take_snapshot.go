@@ -101,6 +101,11 @@ func (s *backupState) openedAt(stamp *metav1.Stamp, now time.Time) time.Time {
 func (k *Keeper) takeSnapshot(ctx context.Context, id string) error {
 	var w *Written
 	var place Place
+	began, slow := time.Now(), newThrottle(k.cfg.Ledger)
+	progress := func(int64) {
+		health.Progress(ctx)
+		slow.step(ctx)
+	}
 	err := k.view(ctx, func(v *meta.View) error {
 		row, err := v.Backup(id)
 		if err != nil || row.GetState() != metav1.BackupState_BACKUP_STATE_OPEN {
@@ -112,13 +117,13 @@ func (k *Keeper) takeSnapshot(ctx context.Context, id string) error {
 		}
 		place = snapshotPlace(system, v.Index(), id)
 		sink := &idempotentSink{bucketSink{k.cfg.Archive, place.Folder}}
-		w, err = write(ctx, v, k.cfg.Release, sink, func(int64) { health.Progress(ctx) })
+		w, err = write(ctx, v, k.cfg.Release, sink, progress)
 		return err
 	})
 	if err != nil || w == nil {
 		return err
 	}
-	if err := k.readBack(ctx, place, w); err != nil {
+	if err := k.readBack(ctx, place, w, progress); err != nil {
 		return err
 	}
 	m := w.Manifest
@@ -138,7 +143,8 @@ func (k *Keeper) takeSnapshot(ctx context.Context, id string) error {
 	if err != nil {
 		return fmt.Errorf("complete: %w", err)
 	}
-	k.cfg.Logger.Info("backup complete and verified", "backup", id, "index", m.Index, "bytes", w.Size, "name", place.Folder)
+	k.cfg.Logger.Info("backup complete and verified",
+		"backup", id, "index", m.Index, "bytes", w.Size, "name", place.Folder, "took", time.Since(began))
 	return nil
 }
 
@@ -149,10 +155,10 @@ func snapshotPlace(system *metav1.System, index uint64, id string) Place {
 
 // readBack verifies a snapshot that was just written (BACKUP-1). It removes a damaged snapshot, so that it is not
 // mistaken for a backup and does not block the next attempt.
-func (k *Keeper) readBack(ctx context.Context, place Place, w *Written) error {
+func (k *Keeper) readBack(ctx context.Context, place Place, w *Written, progress func(int64)) error {
 	s, err := OpenStored(ctx, k.cfg.Archive, place)
 	if err == nil {
-		err = s.Verify(ctx, func(int64) { health.Progress(ctx) })
+		err = s.Verify(ctx, progress)
 		if err == nil && !bytes.Equal(s.SHA256(), w.SHA256) {
 			err = fileError(place.Folder+manifestName, ErrAltered, "it differs from what was written")
 		}
