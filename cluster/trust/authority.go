@@ -59,6 +59,8 @@ type authority struct {
 	// pool contains only cert. id identifies the CA to operators and reveals nothing about the secret.
 	pool *x509.CertPool
 	id   string
+
+	verified verifiedSet
 }
 
 func deriveNodeCA(secret string) (*authority, error) {

@@ -169,7 +169,7 @@ func (t *Trust) verify(cs tls.ConnectionState, usage x509.ExtKeyUsage) (transpor
 	}
 	leaf := cs.PeerCertificates[0]
 	for i, ca := range t.state.Load().nodes {
-		_, err := leaf.Verify(x509.VerifyOptions{Roots: ca.pool, CurrentTime: t.now(), KeyUsages: []x509.ExtKeyUsage{usage}})
+		err := ca.verify(leaf, usage, t.now())
 		var unknown x509.UnknownAuthorityError
 		if errors.As(err, &unknown) {
 			continue

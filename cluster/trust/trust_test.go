@@ -349,3 +349,23 @@ func TestNodeIDMustBeDNSLabel(t *testing.T) {
 		}
 	}
 }
+
+func TestAVerifiedCertificateCanBecomeInvalid(t *testing.T) {
+	for name, change := range map[string]func(*Trust) error{
+		"it has expired":         func(a *Trust) error { a.now = func() time.Time { return time.Now().AddDate(0, 2, 0) }; return nil },
+		"the clock was set back": func(a *Trust) error { a.now = func() time.Time { return time.Now().AddDate(0, -2, 0) }; return nil },
+		"its secret was removed": func(a *Trust) error { return a.Reload([]string{secondSecret}) },
+	} {
+		a, b := newTrust(t, "node-a", firstSecret), newTrust(t, "node-b", firstSecret)
+		cs, _, err, _ := handshake(t, a.ClientTLS("node-b"), b.ServerTLS())
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := change(a); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := a.verify(cs, x509.ExtKeyUsageServerAuth); err == nil {
+			t.Errorf("a certificate is accepted although %s", name)
+		}
+	}
+}
