@@ -83,7 +83,7 @@ func (n *Node) assembleDisk(cfg *Config) {
 	n.lifecycle = &raftLifecycle{id: n.id, cfg: cfg, log: n.log, raft: n.raft, state: n.state, logs: n.logs,
 		outgoing: n.outgoing, space: n.space, fatal: n.fatal, host: n.host, applying: applying}
 	n.pulse = pulse.New(pulse.Config{Timeout: cfg.scaleTimeout(raftTimeout), Raft: n.raft.current, Reload: n.raft.reload,
-		Stands: n.lifecycle.checkMayCampaign, Gone: n.peers.hasExited})
+		Stands: n.lifecycle.checkMayCampaign, Gone: n.peers.hasExited, Log: n.logs})
 	n.lifecycle.pulse = n.pulse
 	n.commitNotifier = &commitNotifier{id: n.id, cfg: cfg, log: n.log, raft: n.raft, logs: n.logs, host: n.host,
 		applying: applying}

@@ -18,7 +18,7 @@ var allowedImports = map[string][]string{
 	"meta":                       {"meta/internal/applyhook", "meta/kv", "meta/policy", "meta/retention", "meta/units", "proto/*"},
 	"blobs/*":                    {"blobs"},
 	"cluster/transport":          {"proto/*", "cluster/pace"},
-	"cluster/pulse":              {"cluster/transport"},
+	"cluster/pulse":              {"cluster/pace", "cluster/transport"},
 	"cluster/disk":               {},
 	"cluster/pace":               {},
 	"cluster/gossip":             {},

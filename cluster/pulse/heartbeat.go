@@ -2,6 +2,7 @@ package pulse
 
 import (
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -25,6 +26,11 @@ type heartbeatResult struct {
 type heartbeater struct {
 	pulse *Pulse
 	term  uint64
+	// nonvoter is true while the peer has no vote. It can then neither start an election nor end the leader's lease, so it does not
+	// get or cause fast heartbeats.
+	nonvoter atomic.Bool
+	// failed is signaled when a heartbeat fails.
+	failed chan struct{}
 
 	mu sync.Mutex // guards the fields below
 	// inflight counts the unanswered heartbeats.
@@ -48,16 +54,20 @@ func newHeartbeater(p *Pulse, term uint64) *heartbeater {
 	return &heartbeater{
 		pulse:     p,
 		term:      term,
+		failed:    make(chan struct{}, 1),
 		completed: make(chan struct{}),
 		response:  raft.AppendEntriesResponse{Term: term, Success: true},
 	}
 }
 
+// isFast reports whether the peer gets fast heartbeats.
+func (h *heartbeater) isFast() bool { return !h.nonvoter.Load() && h.pulse.fastHeartbeats() }
+
 // waitUntilDue blocks until the next heartbeat is due or done is closed. Heartbeats are aligned to multiples of the
 // interval, so that the leader wakes once for all peers; waking is most of a heartbeat's cost. An overdue heartbeat is
 // sent immediately.
 func (h *heartbeater) waitUntilDue(done <-chan struct{}) {
-	if h.pulse.fastHeartbeats() {
+	if h.isFast() {
 		return
 	}
 	every := h.pulse.cfg.Timeout / intervalDivisor
@@ -107,7 +117,7 @@ func (h *heartbeater) send(call func() (raft.AppendEntriesResponse, error)) (raf
 	select {
 	case <-completed:
 	case <-late.C:
-		h.pulse.enableFastHeartbeats(now)
+		h.requestFastHeartbeats(window)
 		if h.delayTolerated() {
 			h.mu.Lock()
 			defer h.mu.Unlock()
@@ -127,7 +137,12 @@ func (h *heartbeater) recordResult(began time.Time, response raft.AppendEntriesR
 	h.inflight--
 	h.last = heartbeatResult{response, err}
 	if err != nil {
-		h.pulse.enableFastHeartbeats(now)
+		select {
+		case h.failed <- struct{}{}:
+		default: // a signal is already pending
+		}
+		// An immediate failure, as during a restart, does not predict delays after the peer has returned.
+		h.requestFastHeartbeats(maxTimeoutFactor * h.pulse.cfg.Timeout)
 		if now.Sub(began) >= h.pulse.cfg.Timeout {
 			h.pausedUntil = now.Add(h.pulse.cfg.Timeout)
 		}
@@ -140,6 +155,13 @@ func (h *heartbeater) recordResult(began time.Time, response raft.AppendEntriesR
 	}
 	close(h.completed)
 	h.completed = make(chan struct{})
+}
+
+// requestFastHeartbeats enables fast heartbeats for up to d if the peer is a voter.
+func (h *heartbeater) requestFastHeartbeats(d time.Duration) {
+	if !h.nonvoter.Load() {
+		h.pulse.enableFastHeartbeats(d)
+	}
 }
 
 // recentlyResponded reports whether the peer responded within 70% of the timeout. A healthy peer responds at least that

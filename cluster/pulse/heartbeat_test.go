@@ -87,7 +87,7 @@ func TestHeartbeatsAreAlignedAcrossPeers(t *testing.T) {
 				t.Fatalf("a heartbeat went out at %v, expected %v: %s", sent, step.sent, step.reason)
 			}
 		}
-		p.enableFastHeartbeats(time.Now())
+		p.enableFastHeartbeats(window)
 		if sent := next(80 * ms); sent != 1780*ms {
 			t.Errorf("a leader that hurries sent at %v", sent)
 		}
@@ -149,4 +149,34 @@ func TestHeartbeatsToDeadPeerAreLimited(t *testing.T) {
 			t.Errorf("Raft heard after %v that the peer is gone", took)
 		}
 	})
+}
+
+func TestOnlyVotersCauseFastHeartbeats(t *testing.T) {
+	for _, c := range []struct {
+		name           string
+		nonvoter, dead bool
+		delay, want    time.Duration
+	}{
+		{name: "a late voter", delay: 200 * time.Millisecond, want: window},
+		{name: "a voter that refuses connections", dead: true, want: 4 * time.Second},
+		{name: "a voter that times out", dead: true, delay: 200 * time.Millisecond, want: window},
+		{name: "a non-voter that times out", nonvoter: true, dead: true, delay: 200 * time.Millisecond},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			p := New(Config{Timeout: 800 * time.Millisecond, Raft: func() *raft.Raft { return nil }})
+			b, to := newHeartbeater(p, 1), &peer{}
+			b.nonvoter.Store(c.nonvoter)
+			to.delay.Store(int64(c.delay))
+			to.dead.Store(c.dead)
+			b.heartbeat(to.respond)
+			p.Wait()
+			if got := max(p.fastHeartbeatsLeft(), 0).Round(time.Second); got != c.want {
+				t.Errorf("%s causes fast heartbeats for %v, want %v", c.name, got, c.want)
+			}
+			p.enableFastHeartbeats(window)
+			if b.isFast() == c.nonvoter {
+				t.Errorf("%s gets fast heartbeats: %v", c.name, b.isFast())
+			}
+		})
+	}
 }

@@ -25,6 +25,8 @@ type Config struct {
 	Gone func(ctx context.Context, id string) bool
 	// Stands returns an error if this node should not be the leader now.
 	Stands func() error
+	// Log lets an idle leader send fewer empty appends to non-voters. It is optional.
+	Log Log
 }
 
 // Pulse adapts the timeouts of one node. It outlives the node's raft.Raft instances and is safe for concurrent use.
@@ -48,8 +50,8 @@ type Pulse struct {
 	leaderGaps gapTracker
 	// allGaps tracks all gaps between heartbeats, including those that span a leader change.
 	allGaps gapTracker
-	// lastLate is when a follower's response was last late or missing.
-	lastLate time.Time
+	// fastUntil is when fast heartbeats end.
+	fastUntil time.Time
 	// leaderSuspected disables the adaptive timeout until the next heartbeat. It is set if the leader's process has
 	// exited, or if both another voter and this node have timed out.
 	leaderSuspected bool
@@ -226,22 +228,25 @@ func (p *Pulse) Run(ctx context.Context) error {
 // peer. waitUntilDue waits for the rest of the interval.
 const leaderHeartbeatTenths = 25
 
-// enableFastHeartbeats makes a leader send heartbeats at Raft's normal rate, because a response was late or missing.
-func (p *Pulse) enableFastHeartbeats(now time.Time) {
+// enableFastHeartbeats makes a leader send heartbeats to voters at Raft's normal rate, for between d/2 and d.
+func (p *Pulse) enableFastHeartbeats(d time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if now.Sub(p.lastLate) >= window/2 {
-		p.lastLate = now
+	if time.Until(p.fastUntil) <= d/2 {
+		p.fastUntil = time.Now().Add(d)
 		p.wakeRun()
 	}
 }
 
-// fastHeartbeats reports whether enableFastHeartbeats took effect in the last minute.
-func (p *Pulse) fastHeartbeats() bool {
+// fastHeartbeatsLeft returns how long fast heartbeats remain on. It is not positive if they are off.
+func (p *Pulse) fastHeartbeatsLeft() time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return time.Since(p.lastLate) < window
+	return time.Until(p.fastUntil)
 }
+
+// fastHeartbeats reports whether fast heartbeats are on.
+func (p *Pulse) fastHeartbeats() bool { return p.fastHeartbeatsLeft() > 0 }
 
 // probeLeader checks in the background whether the leader's process has exited, and if so disables the adaptive timeout.
 // It is called repeatedly while heartbeats are missing, because a slow process, such as one that is short of memory, may
@@ -284,11 +289,11 @@ func (p *Pulse) adjustTimeouts(ctx context.Context, r *raft.Raft) time.Duration 
 	switch r.State() {
 	case raft.Follower:
 	case raft.Leader:
-		heartbeat := p.cfg.Timeout + time.Millisecond
-		if !p.fastHeartbeats() {
-			heartbeat = p.cfg.Timeout * leaderHeartbeatTenths / 10
+		if left := p.fastHeartbeatsLeft(); left > 0 {
+			p.setTimeouts(r, p.cfg.Timeout+time.Millisecond, election)
+			return left
 		}
-		p.setTimeouts(r, heartbeat, election)
+		p.setTimeouts(r, p.cfg.Timeout*leaderHeartbeatTenths/10, election)
 		return window
 	default:
 		p.becomeFollower(r)

@@ -2,6 +2,7 @@ package pulse
 
 import (
 	"errors"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -76,9 +77,14 @@ func (t *Transport) AppendEntries(
 	id raft.ServerID, at raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse,
 ) error {
 	if !transport.IsHeartbeat(args) {
-		return t.Instance.AppendEntries(id, at, args, resp)
+		err := t.Instance.AppendEntries(id, at, args, resp)
+		if err == nil && resp.Success && len(args.Entries) == 0 {
+			t.heartbeaterFor(id, args.Term).delayIdleAppend(args, t.Done())
+		}
+		return err
 	}
 	sender := t.heartbeaterFor(id, args.Term)
+	sender.nonvoter.Store(t.isNonvoter(id))
 	sender.waitUntilDue(t.Done())
 	if !t.pulse.isLeader(args.Term) {
 		return errDeposed
@@ -95,6 +101,14 @@ func (t *Transport) AppendEntries(
 		*resp = response
 	}
 	return err
+}
+
+// isNonvoter reports whether a peer is a non-voter in the latest configuration.
+func (t *Transport) isNonvoter(id raft.ServerID) bool {
+	r := t.pulse.cfg.Raft()
+	return r != nil && slices.ContainsFunc(r.GetConfiguration().Configuration().Servers, func(s raft.Server) bool {
+		return s.ID == id && s.Suffrage == raft.Nonvoter
+	})
 }
 
 // prefetchHeartbeats makes Raft request the next heartbeats as soon as the current ones are answered, so that they wait
