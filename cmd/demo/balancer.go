@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"golang.org/x/sync/errgroup"
+
+	"github.com/pontoon-registry/pontoon/cluster/pace"
 )
 
 // balancer is a minimal TCP load balancer that distributes connections round-robin over the ready nodes. It is not meant
@@ -23,23 +25,29 @@ type balancer struct {
 
 type backend struct {
 	addr     string
+	client   *http.Client
 	ready    atomic.Bool
 	timeouts int // consecutive probes that timed out
 }
 
 const (
 	balancerMaxConns     = 512
-	balancerPollInterval = 100 * time.Millisecond
 	balancerProbeTimeout = time.Second
 	balancerMaxTimeouts  = 3
 	balancerDialTimeout  = time.Second
 	balancerBufferSize   = 32 << 10
+	// A node is probed every balancerIdleInterval, or every balancerPollInterval after a failure.
+	balancerIdleInterval = time.Second
+	balancerPollInterval = 100 * time.Millisecond
+	// balancerConfirmTimeout limits the probe that precedes each connection.
+	balancerConfirmTimeout = 100 * time.Millisecond
 )
 
 func newBalancer(addrs ...string) *balancer {
 	b := &balancer{}
 	for _, addr := range addrs {
-		b.backends = append(b.backends, &backend{addr: addr})
+		client := &http.Client{Transport: &http.Transport{}, Timeout: balancerProbeTimeout}
+		b.backends = append(b.backends, &backend{addr: addr, client: client})
 	}
 	return b
 }
@@ -72,18 +80,33 @@ func (b *balancer) Run(ctx context.Context, l net.Listener) error {
 
 // watch polls the node's /readyz until ctx is canceled.
 func (b *backend) watch(ctx context.Context) error {
-	tr := &http.Transport{DisableKeepAlives: true}
-	hc := &http.Client{Transport: tr, Timeout: balancerProbeTimeout}
-	tick := time.NewTicker(balancerPollInterval)
-	defer tick.Stop()
+	defer b.client.CloseIdleConnections()
+	var due time.Time
 	for {
-		b.record(probe(ctx, hc, "http://"+b.addr+"/readyz"))
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
+		if !b.ready.Load() || b.timeouts > 0 || !time.Now().Before(due) {
+			b.record(b.probe(ctx))
+			due = time.Now().Add(pace.Next(balancerIdleInterval) - balancerPollInterval/2)
+		}
+		if !pace.Wait(ctx, balancerPollInterval) {
 			return nil
 		}
 	}
+}
+
+func (b *backend) probe(ctx context.Context) error {
+	return probe(ctx, b.client, "http://"+b.addr+"/readyz")
+}
+
+// connect connects to the node, unless it has become unready since the last probe. Polling often enough to notice a shutdown
+// would be most of an idle node's work. A slow response is left to watch.
+func (b *backend) connect(ctx context.Context) (net.Conn, error) {
+	probeCtx, cancel := context.WithTimeout(ctx, balancerConfirmTimeout)
+	defer cancel()
+	if err := b.probe(probeCtx); err != nil && !errors.Is(err, context.DeadlineExceeded) {
+		return nil, err
+	}
+	d := net.Dialer{Timeout: balancerDialTimeout}
+	return d.DialContext(ctx, "tcp", b.addr)
 }
 
 // record updates the node's readiness. One probe that times out changes nothing: when the machine is busy, the probes of all
@@ -113,7 +136,8 @@ func probe(ctx context.Context, hc *http.Client, url string) error {
 	if err != nil {
 		return err
 	}
-	_ = res.Body.Close() // only the status matters
+	_, _ = io.CopyN(io.Discard, res.Body, balancerBufferSize) // lets the connection be reused
+	_ = res.Body.Close()                                      // only the status matters
 	if res.StatusCode != http.StatusOK {
 		return fmt.Errorf("GET %s: %s", url, res.Status)
 	}
@@ -147,7 +171,6 @@ func pipe(dst, src net.Conn) error {
 
 // dial connects to the next ready node that accepts the connection.
 func (b *balancer) dial(ctx context.Context) (net.Conn, error) {
-	d := net.Dialer{Timeout: balancerDialTimeout}
 	err := errors.New("no node is ready")
 	first := b.next.Add(1) // Read once, so that concurrent calls cannot make this one skip the only ready node.
 	ready := slices.DeleteFunc(slices.Clone(b.backends), func(target *backend) bool { return !target.ready.Load() })
@@ -155,7 +178,7 @@ func (b *balancer) dial(ctx context.Context) (net.Conn, error) {
 	for i := range count {
 		target := ready[(first+i)%count]
 		var c net.Conn
-		if c, err = d.DialContext(ctx, "tcp", target.addr); err == nil {
+		if c, err = target.connect(ctx); err == nil {
 			return c, nil
 		}
 		target.ready.Store(false)

@@ -8,8 +8,11 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/fstest"
+	"testing/synctest"
 	"time"
 )
 
@@ -181,4 +184,15 @@ func TestTheBalancerEndsWithItsConnections(t *testing.T) {
 	case <-time.After(time.Minute):
 		t.Error("the connection outlived the balancer")
 	}
+}
+
+func TestReadinessIsConfirmedBeforeEachConnection(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newBalancer("127.0.0.1:0")
+		b.backends[0].ready.Store(true)
+		b.backends[0].client.Transport = http.NewFileTransportFS(fstest.MapFS{}) // responds with 404
+		if _, err := b.dial(t.Context()); err == nil || !strings.Contains(err.Error(), "/readyz: 404") {
+			t.Errorf("got %v, want the probe's error", err)
+		}
+	})
 }
