@@ -44,7 +44,12 @@ const userHz = 100
 
 // Usage returns the CPU time of the process and the number of bytes that it has written to disk.
 func (p *Process) Usage() (ran time.Duration, written int64, err error) {
-	stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", p.Cmd.Process.Pid))
+	return Usage(p.Cmd.Process.Pid)
+}
+
+// Usage is like Process.Usage, for a process ID.
+func Usage(pid int) (ran time.Duration, written int64, err error) {
+	stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
 	if err != nil {
 		return 0, 0, err
 	}
@@ -53,7 +58,7 @@ func (p *Process) Usage() (ran time.Duration, written int64, err error) {
 	if _, err := fmt.Sscan(fields[11]+" "+fields[12], &user, &system); err != nil {
 		return 0, 0, fmt.Errorf("read its time: %w", err)
 	}
-	io, err := os.ReadFile(fmt.Sprintf("/proc/%d/io", p.Cmd.Process.Pid))
+	io, err := os.ReadFile(fmt.Sprintf("/proc/%d/io", pid))
 	if err != nil {
 		return 0, 0, err
 	}

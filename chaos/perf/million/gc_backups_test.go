@@ -2,6 +2,7 @@ package million
 
 import (
 	"encoding/json"
+	"flag"
 	"fmt"
 	"io/fs"
 	"net/http"
@@ -15,31 +16,43 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/internal/loadgen"
 )
 
-// TestMeasureGCAndBackups measures garbage collection and backups with -million manifests: cycles, concurrent pushes, a
-// snapshot, the time from a restore to the first pull, and the memory of each. It enforces no thresholds and checks only
-// that no data is lost.
-func TestMeasureGCAndBackups(t *testing.T) {
-	d := filled(t, harness.Options{})
-	n := d.Nodes[0]
-	f := &gcMeasurement{d: d, node: n}
-	harness.Must(t, harness.PushSmall(t.Context(), harness.NewClient(n.URL()), loadgen.ProbeRepo, "pulled"))
-	t.Run("garbage", func(t *testing.T) {
-		f.T = t
-		f.during("a cycle that condemns and deletes one blob in a hundred", 1, f.cycle)
-		f.during("cycles that find nothing", harness.FullOrBrief(6, 4), f.cycle)
+var backupRounds = flag.Int("backups", 1, "number of snapshots during which TestMeasureBackups measures pushes")
+
+// TestMeasureGC measures garbage collection with -million manifests: cycles, concurrent pushes and memory. It enforces no thresholds.
+func TestMeasureGC(t *testing.T) {
+	f := newMeasurement(t, harness.Options{})
+	f.during("a cycle that condemns and deletes one blob in a hundred", 1, f.cycle)
+	f.during("cycles that find nothing", harness.FullOrBrief(6, 4), f.cycle)
+}
+
+// TestMeasureBackups measures backups with -million manifests: snapshots without and with concurrent pushes, the time from a
+// restore to the first pull, and the memory of each. It enforces no thresholds and checks only that no data is lost.
+func TestMeasureBackups(t *testing.T) {
+	backups := t.TempDir()
+	// The daily test restore is disabled, because it would follow the first snapshot and raise the baseline.
+	f := newMeasurement(t, harness.Options{
+		ExtraYAML: "backup:\n  enabled: true\n  schedule: \"@yearly\"\n  verify:\n    enabled: false\n  directory: " + backups + "\n",
 	})
-	t.Run("backup", func(t *testing.T) {
+	f.awaitSnapshot(0, "during the node's start")
+	logSnapshotRows(t, backups)
+	t.Run("pushes", func(t *testing.T) {
+		f.T, f.leadIn = t, min(time.Duration(*million)*50*time.Microsecond, time.Minute)
+		f.during("snapshots that are written and verified", *backupRounds, func() interval { return f.snapshot("with pushes") })
+	})
+	t.Run("restore", func(t *testing.T) {
 		f.T = t
-		backups := t.TempDir()
-		d.Options.ExtraYAML += "backup:\n  enabled: true\n  schedule: \"@yearly\"\n  directory: " + backups + "\n"
-		d.Stop(n)
-		d.Restart(n)
-		f.during("a snapshot that is written and verified", 1, f.firstSnapshot)
-		logSnapshotRows(t, backups)
+		f.snapshot("without pushes")
 		harness.Eventually(t, time.Minute, "the log to be archived", f.archived)
-		n.Proc.Kill()
-		measureRestore(t, d.Sibling("restored", d.Options.ExtraYAML))
+		f.node.Proc.Kill()
+		measureRestore(t, f.d.Sibling("restored", f.d.Options.ExtraYAML))
 	})
+}
+
+func newMeasurement(t *testing.T, o harness.Options) *gcMeasurement {
+	t.Helper()
+	d := filled(t, o)
+	harness.Must(t, harness.PushSmall(t.Context(), harness.NewClient(d.Nodes[0].URL()), loadgen.ProbeRepo, "pulled"))
+	return &gcMeasurement{T: t, d: d, node: d.Nodes[0]}
 }
 
 // gcMeasurement measures a node's background work, and the push latency and memory use during it.
@@ -49,13 +62,15 @@ type gcMeasurement struct {
 	node *harness.Node
 	// probes counts the probes, so that each uses its own tags.
 	probes int
+	// leadIn is the length of an additional idle interval before the first repetition.
+	leadIn time.Duration
 }
 
 // interval is a time range.
 type interval struct{ from, until time.Time }
 
 // during repeats an operation while a probe pushes continuously. Each repetition is followed by an idle interval of the same
-// length, because disk latency drifts over minutes. The two halves of the idle intervals are compared too, to show the noise
+// length, up to a minute, because disk latency drifts. The two halves of the idle intervals are compared too, to show the noise
 // in a ratio.
 func (f *gcMeasurement) during(what string, count int, do func() interval) {
 	f.Helper()
@@ -64,10 +79,12 @@ func (f *gcMeasurement) during(what string, count int, do func() interval) {
 	memory := loadgen.WatchMemory(f.T, f.node.Proc)
 	f.probes++
 	loadgen.WithProbe(f.T, f.node, fmt.Sprint("probe", f.probes), func(p *loadgen.Probe) {
+		harness.Sleep(f.Context(), f.leadIn)
+		quiet = p.LatenciesDuring(time.Now().Add(-f.leadIn*9/10), time.Now()) // the first pushes fill caches
 		for range count {
 			work := do()
 			began := time.Now()
-			harness.Sleep(f.Context(), max(work.until.Sub(work.from), time.Second))
+			harness.Sleep(f.Context(), min(max(work.until.Sub(work.from), time.Second), time.Minute))
 			ended := time.Now()
 			half := began.Add(ended.Sub(began) / 2)
 			meanwhile, after := p.LatenciesDuring(work.from, work.until), p.LatenciesDuring(began, ended)
@@ -107,15 +124,30 @@ func (f *gcMeasurement) cycle() interval {
 	return interval{c.Time.Add(-c.Mark - c.Sweep), c.Time}
 }
 
-// firstSnapshot waits for the snapshot that a cluster takes automatically when it has none.
-func (f *gcMeasurement) firstSnapshot() interval {
+const snapshotComplete = "backup complete and verified"
+
+// snapshot takes a snapshot, and returns the interval that the node reports.
+func (f *gcMeasurement) snapshot(load string) interval {
 	f.Helper()
-	var due, complete struct{ Time time.Time }
-	f.await("a backup is due", 0, &due)
-	f.await("backup complete and verified", 0, &complete)
-	s := interval{due.Time, complete.Time}
-	f.Logf("a snapshot was written and verified in %v", s.until.Sub(s.from).Round(time.Millisecond))
+	seen := len(logLines(f, f.node, snapshotComplete))
+	_, err := f.node.CLI("backup", "save", "--no-wait")
+	harness.Must(f, err)
+	ran := f.node.CPUTime()
+	s := f.awaitSnapshot(seen, load)
+	f.Logf("the node computed for %v meanwhile", f.node.CPUTime()-ran)
 	return s
+}
+
+// awaitSnapshot waits for the snapshot that follows the first seen snapshots.
+func (f *gcMeasurement) awaitSnapshot(seen int, load string) interval {
+	f.Helper()
+	var s struct {
+		Time time.Time
+		Took time.Duration
+	}
+	f.await(snapshotComplete, seen, &s)
+	f.Logf("%s, a snapshot was written and verified in %v", load, s.Took.Round(time.Millisecond))
+	return interval{s.Time.Add(-s.Took), s.Time}
 }
 
 // await waits for the next log line with the message, after the first seen lines, and decodes it. It polls slowly to

@@ -20,11 +20,14 @@ func filled(t *testing.T, o harness.Options) *harness.Cluster {
 	t.Helper()
 	over := harness.NewDirectory(t)
 	// Short delays give garbage collection something to sweep. Scheduled runs are disabled.
-	o.ExtraYAML = "gc:\n  schedule: never\n  unsafeshort: true\n  grace: 10s\n  uploads: 10s\n  delay: 1s\n"
+	o.ExtraYAML += "gc:\n  schedule: never\n  unsafeshort: true\n  grace: 10s\n  uploads: 10s\n  delay: 1s\n"
 	o.DrainDelay, o.InitialNodes, o.NoAccessLog, o.BeforeStart = "0s", 1, true, func(d *harness.Cluster) { prefilled(d, over) }
 	d := harness.NewCluster(t, over, o)
 	n := d.Nodes[0]
-	harness.Eventually(t, 10*time.Minute, "the pending compactions to finish", func() error {
+	// A search makes the node build its package index at full speed. It would otherwise do so slowly, during the measurements.
+	_, err := n.CLI("package", "search", "openssl")
+	harness.Must(t, err)
+	harness.Eventually(t, 10*time.Minute, "the indexing and the pending compactions to finish", func() error {
 		before := n.CPUTime()
 		harness.Sleep(t.Context(), time.Second)
 		if ran := n.CPUTime() - before; ran > 50*time.Millisecond {

@@ -22,7 +22,7 @@ import (
 
 var (
 	million  = flag.Int("million", 10_000, "number of manifests in the metadata store")
-	prepared = flag.String("prepared", "", "directory in which TestMeasureGCAndBackups keeps and reuses its generated data directory; empty: none")
+	prepared = flag.String("prepared", "", "directory in which the tests keep and reuse the generated data directory; empty: none")
 )
 
 // TestMeasureManyManifests measures costs that grow with -million manifests: one node's disk, memory, reads and pushes,

@@ -1,6 +1,7 @@
 package nodes
 
 import (
+	"flag"
 	"fmt"
 	"testing"
 	"time"
@@ -9,13 +10,22 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/internal/loadgen"
 )
 
+var (
+	onlySize    = flag.Int("nodes", 0, "measure only a cluster of this size, at least 3; 0: 3, 5, 10, 25 and 50")
+	idleSamples = flag.Int("samples", 1, "number of consecutive 10 s samples of the idle cost")
+)
+
 // TestMeasureManyNodes grows a cluster from 3 to 50 nodes with up to five voters. It measures join time, idle cost, and
 // one client's pushes and reads. All nodes share this machine, which therefore applies and syncs each push once per node.
 func TestMeasureManyNodes(t *testing.T) {
 	// Set expect, because it would otherwise default to the length of the join list, which names all nodes.
 	d := harness.NewCluster(t, harness.NewDirectory(t), harness.Options{DrainDelay: "0s", NoAccessLog: true, ClusterYAML: []string{"expect: 3"}})
 	harness.Must(t, harness.PushSmall(t.Context(), harness.NewClient(d.Nodes[0].URL()), loadgen.ProbeRepo, "pulled"))
-	for _, size := range []int{3, 5, 10, 25, 50} {
+	sizes := []int{3, 5, 10, 25, 50}
+	if *onlySize >= 3 {
+		sizes = []int{*onlySize}
+	}
+	for _, size := range sizes {
 		var joins []time.Duration
 		for len(d.Nodes) < size {
 			began := time.Now()
@@ -35,7 +45,10 @@ func TestMeasureManyNodes(t *testing.T) {
 		if last == leader {
 			last = d.Nodes[0]
 		}
-		idleCost(t, d, leader)
+		harness.Sleep(t.Context(), 3*time.Second) // let startup work finish
+		for range *idleSamples {
+			idleCost(t, d, leader)
+		}
 		loadgen.MeasureCost(t, leader, "pushes of small images to the leader", 1, 3*time.Second, func() func() error { return loadgen.SmallPusher(t, leader) })
 		loadgen.MeasureCost(t, last, "reads from "+last.Name, 1, time.Second, func() func() error {
 			return loadgen.ManifestReader(t, last.Addr, func() string { return "/v2/" + loadgen.ProbeRepo + "/manifests/pulled" })
@@ -56,7 +69,6 @@ func idleCost(t *testing.T, d *harness.Cluster, leader *harness.Node) {
 		}
 		return sum / time.Duration(len(d.Nodes)-1)
 	}
-	harness.Sleep(t.Context(), 3*time.Second) // let startup work finish
 	led, followed, began := leader.CPUTime(), others(), time.Now()
 	harness.Sleep(t.Context(), 10*time.Second)
 	percent := func(ran time.Duration) float64 { return 100 * ran.Seconds() / time.Since(began).Seconds() }
