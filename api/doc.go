@@ -4,8 +4,8 @@
 // # Guarantees
 //
 //   - API-1: A slow push or pull that makes progress is never aborted. Layer transfers and tag lists have only an idle
-//     timeout (Config.IdleBody), within which a response must advance by 128 KiB. Other registry requests have a
-//     deadline.
+//     timeout (Config.IdleBody), within which a response must advance by 128 KiB, or by 1 MiB while its average rate
+//     exceeds 32 MiB/s. Other registry requests have a deadline.
 //   - API-2: A stalled client is disconnected: after HeaderTimeout while it sends the header, after IdleBody while it
 //     sends a body or receives a response, and after IdleTimeout between requests. Only a limited number of transfers may
 //     stall for more than a minute. Beyond that limit, the transfer that has been stalled longest is aborted early.

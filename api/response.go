@@ -41,6 +41,22 @@ type response struct {
 // minimum rate for the client: with a timeout of 60s, for example, 2.2 KiB/s.
 const chunkSize = 128 * kib
 
+const (
+	// fastChunkSize replaces chunkSize for a fast client. It takes a fifth less CPU time.
+	fastChunkSize = 1024 * kib
+	// A client is fast if it has received fastAfter bytes, which exceeds the socket buffers, at fastRate bytes per second.
+	fastAfter = 16 * fastChunkSize
+	fastRate  = 32 * fastChunkSize
+)
+
+// nextChunkSize returns the maximum size of the next write.
+func (w *response) nextChunkSize() int {
+	if w.written >= fastAfter && float64(w.written) >= fastRate*time.Since(w.state.begin).Seconds() {
+		return fastChunkSize
+	}
+	return chunkSize
+}
+
 func (w *response) Header() http.Header { return w.inner.Header() }
 
 // Unwrap returns the underlying writer for http.ResponseController.
@@ -70,8 +86,8 @@ func (w *response) WriteString(s string) (int, error) {
 func writeChunks[T string | []byte](w *response, p T, write func(T) (int, error)) (total int, err error) {
 	w.ensureHeader()
 	for {
-		part := p[total:min(len(p), total+chunkSize)]
-		begin := w.beginWrite(len(part) == chunkSize)
+		part := p[total:min(len(p), total+w.nextChunkSize())]
+		begin := w.beginWrite(len(part) >= chunkSize)
 		n, err := write(part)
 		total += n
 		err = w.endWrite(begin, int64(n), err)
@@ -91,7 +107,7 @@ func (w *response) ReadFrom(src io.Reader) (int64, error) {
 	}
 	var total int64
 	for limited.N > 0 {
-		want := min(limited.N, chunkSize)
+		want := min(limited.N, int64(w.nextChunkSize()))
 		n, err := w.copyChunk(&io.LimitedReader{R: limited.R, N: want})
 		total += n
 		limited.N -= n
