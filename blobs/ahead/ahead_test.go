@@ -209,6 +209,23 @@ func TestLowLatencyIsRememberedUnderLoad(t *testing.T) {
 	})
 }
 
+func TestOneSlowResponseOfANearbyStoreCausesFewRanges(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := newSlowStore()
+		d.latency = ms
+		d.fault = func(ctx context.Context, n int64, in io.Reader) (io.Reader, error) {
+			if n == 1 {
+				return in, sleep(ctx, lowLatency)
+			}
+			return in, nil
+		}
+		d.pull(t, d.wrap(t, 16), 0, layer, nil)
+		if got := d.requests.Load(); got > maxRanges+2 {
+			t.Errorf("%d requests", got)
+		}
+	})
+}
+
 func TestSlowClientFallsBackToOneStream(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := newSlowStore()

@@ -171,9 +171,13 @@ func (r *stream) fetch(offset int64) *prefetch {
 
 // readRange reads exactly len(p) bytes and then reads to EOF, to receive any error that the store reports at the end.
 func (s *store) readRange(ctx context.Context, key string, offset int64, p []byte) error {
+	began := time.Now()
 	in, err := s.Store.Open(ctx, key, offset, int64(len(p)))
 	if err != nil {
 		return err
+	}
+	if s.isLowLatency(time.Since(began)) { // the stream's own response was slow only by chance
+		s.suspend()
 	}
 	defer func() { _ = in.Close() }() // read-only
 	if _, err := io.ReadFull(in, p); err != nil {
