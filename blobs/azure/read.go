@@ -5,7 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
+	"net/http/httptrace"
 	"strconv"
 	"strings"
 
@@ -13,6 +15,7 @@ import (
 
 	"github.com/pontoon-registry/pontoon/blobs"
 	"github.com/pontoon-registry/pontoon/blobs/internal/objstore"
+	"github.com/pontoon-registry/pontoon/blobs/outbound"
 )
 
 // Names of blob metadata, which may contain only letters and digits.
@@ -83,6 +86,8 @@ func (s *Store) open(ctx context.Context, key string, offset, length int64) (io.
 		return s.openEmpty(ctx, key, offset, 0) // a range cannot express zero bytes
 	}
 	streamCtx, cancel := context.WithCancelCause(ctx)
+	var conn net.Conn
+	streamCtx = httptrace.WithClientTrace(streamCtx, &httptrace.ClientTrace{GotConn: func(c httptrace.GotConnInfo) { conn = c.Conn }})
 	var out blob.DownloadStreamResponse
 	err := s.call(ctx, 0, func(ctx context.Context) (err error) {
 		stop := context.AfterFunc(ctx, func() { cancel(context.Cause(ctx)) }) // the deadline applies only to the response headers
@@ -105,7 +110,8 @@ func (s *Store) open(ctx context.Context, key string, offset, length int64) (io.
 	if offset == 0 && (out.ContentRange == nil || strings.HasSuffix(*out.ContentRange, fmt.Sprintf("/%d", length))) {
 		sum = storedChecksum(out.Metadata)
 	}
-	return objstore.NewStream(out.Body, length, sum, s.config.ReadTimeout, cancel), nil
+	body := outbound.Coalesce(out.Body, value(out.ContentLength), conn)
+	return objstore.NewStream(body, length, sum, s.config.ReadTimeout, cancel), nil
 }
 
 // openEmpty returns a stream with no data, or an error if offset is beyond the end of the blob. If want is positive, reading

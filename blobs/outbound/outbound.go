@@ -21,6 +21,7 @@ import (
 	"crypto/tls"
 	"net"
 	"net/http"
+	"syscall"
 	"time"
 )
 
@@ -84,16 +85,25 @@ func IsDead(conn net.Conn) bool { return unacknowledgedFor(conn) >= ackTimeout }
 
 // unacknowledgedFor returns the time since the last acknowledgment if conn is retransmitting, and otherwise 0.
 func unacknowledgedFor(conn net.Conn) time.Duration {
+	raw := rawConn(conn)
+	if raw == nil {
+		return 0
+	}
+	return readAckDelay(raw)
+}
+
+// rawConn returns the TCP socket of conn, or nil.
+func rawConn(conn net.Conn) syscall.RawConn {
 	if secure, ok := conn.(*tls.Conn); ok {
 		conn = secure.NetConn()
 	}
 	tcp, ok := conn.(*net.TCPConn)
 	if !ok {
-		return 0
+		return nil
 	}
 	raw, err := tcp.SyscallConn()
 	if err != nil {
-		return 0
+		return nil
 	}
-	return readAckDelay(raw)
+	return raw
 }

@@ -25,3 +25,10 @@ func readAckDelay(conn syscall.RawConn) (delay time.Duration) {
 	})
 	return delay
 }
+
+// setLowWater sets how many bytes make a socket readable. Lowering it wakes a waiting reader since Linux 4.18. See socket(7).
+func setLowWater(conn syscall.RawConn, bytes int) {
+	_ = conn.Control(func(fd uintptr) { // The next read reports a closed connection.
+		_ = unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_RCVLOWAT, bytes) // only an optimization
+	})
+}

@@ -12,3 +12,5 @@ func setAckTimeout(_, _ string, _ syscall.RawConn) error { return nil }
 
 // readAckDelay returns 0, because TCP_INFO is specific to Linux.
 func readAckDelay(syscall.RawConn) time.Duration { return 0 }
+
+func setLowWater(syscall.RawConn, int) {}
