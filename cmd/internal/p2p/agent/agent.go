@@ -168,11 +168,12 @@ func (a *Agent) Run(ctx context.Context, local, peers net.Listener) error {
 func (a *Agent) serve(ctx context.Context, l net.Listener, conf *tls.Config, handler http.Handler) error {
 	l = netutil.LimitListener(l, maxConnections)
 	if conf != nil {
-		l = tls.NewListener(l, conf)
+		l = tls.NewListener(batchListener{l}, conf)
 	}
 	server := &http.Server{
 		Handler: handler, ReadHeaderTimeout: 5 * time.Second, IdleTimeout: 30 * time.Second, MaxHeaderBytes: 16 << 10,
 		ErrorLog:    slog.NewLogLogger(a.cfg.Log.Handler(), slog.LevelDebug),
+		ConnContext: withBatchConn,
 		BaseContext: func(net.Listener) context.Context { return ctx },
 	}
 	defer server.Close() //nolint:errcheck // it reports only the listener's error

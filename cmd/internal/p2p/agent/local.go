@@ -79,7 +79,7 @@ func (a *Agent) copyLayer(ctx context.Context, w io.Writer, layer grant.Layer, t
 		return err
 	}
 	defer in.Close()
-	_, err = io.CopyBuffer(w, in, make([]byte, 128<<10))
+	_, err = io.Copy(w, in)
 	return err
 }
 

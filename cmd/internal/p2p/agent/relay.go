@@ -8,7 +8,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/pontoon-registry/pontoon/blobs/cache"
 	"github.com/pontoon-registry/pontoon/cmd/internal/p2p/grant"
 )
 
@@ -62,7 +61,6 @@ func (a *Agent) relay(ctx context.Context, w http.ResponseWriter, layer grant.La
 		return
 	}
 	w.Header().Set("Content-Type", "application/octet-stream")
-	ctl := http.NewResponseController(w)
 	waiting := time.NewTimer(waitingInterval)
 	defer waiting.Stop()
 	for i := first; i < layer.Chunks(); waiting.Reset(waitingInterval) {
@@ -73,8 +71,7 @@ func (a *Agent) relay(ctx context.Context, w http.ResponseWriter, layer grant.La
 			a.cfg.Log.DebugContext(ctx, "cannot relay a chunk", "digest", layer.Digest, "chunk", i, "error", err)
 			return
 		}
-		_ = ctl.SetWriteDeadline(time.Now().Add(sendTimeout)) // the write reports a closed connection
-		if _, err := w.Write(frame); err != nil || ctl.Flush() != nil {
+		if err := sendFrame(ctx, w, frame); err != nil {
 			return
 		}
 		if frame[0] == grant.MarkChunk {
@@ -84,37 +81,43 @@ func (a *Agent) relay(ctx context.Context, w http.ResponseWriter, layer grant.La
 	}
 }
 
+// sendFrame sends and flushes a frame. ctx is the context of a request to the listener for peers.
+func sendFrame(ctx context.Context, w http.ResponseWriter, frame grant.Frame) error {
+	ctl := http.NewResponseController(w)
+	_ = ctl.SetWriteDeadline(time.Now().Add(sendTimeout)) // the write reports a closed connection
+	return ctx.Value(batchConnKey{}).(*batchConn).batch(func() error {
+		if _, err := w.Write(frame); err != nil {
+			return err
+		}
+		return ctl.Flush()
+	})
+}
+
 // child reads the chunks for one peer. It is not safe for concurrent use.
 type child struct {
 	t *transfer
 	// cursor makes the download wait for the child. It is nil if the child can catch up from the cache or the spool.
 	cursor *cursor
-	// piece holds the bytes that were last read from the cache, starting at pieceOffset.
-	piece       []byte
-	pieceOffset int64
+	// buffer is the last frame that was read from disk.
+	buffer grant.Frame
 }
 
-// frame returns chunk i from the window, the spool or the cache. It returns errNotYet if timeout fires first.
+// frame returns chunk i from the window, the spool or the cache. It returns errNotYet if timeout fires first. The frame is valid
+// until the next call.
 func (c *child) frame(ctx context.Context, i int64, timeout <-chan time.Time) (grant.Frame, error) {
 	frame, err := c.t.window.get(ctx, c.cursor, i, timeout)
 	if !errors.Is(err, errNotInWindow) {
 		return frame, err
 	}
 	layer := c.t.layer
-	frame = layer.NewFrame(i)
+	frame = layer.ReuseFrame(c.buffer, i)
+	c.buffer = frame
 	if c.t.signatures == nil {
 		return frame, c.t.spool.read(i, frame)
 	}
 	copy(frame.Signature(), c.t.signatures[i*grant.SignatureSize:])
-	for offset, data := i*layer.ChunkSize(), frame.Data(); len(data) > 0; {
-		if offset >= c.pieceOffset+int64(len(c.piece)) {
-			c.pieceOffset = offset
-			if c.piece, err = c.t.a.cache.Answer(ctx, cache.Question{Digest: layer.Digest, Offset: offset, Fill: true}); err != nil {
-				return nil, fmt.Errorf("read the cache: %w", err)
-			}
-		}
-		n := copy(data, c.piece[offset-c.pieceOffset:])
-		offset, data = offset+int64(n), data[n:]
+	if err := c.t.a.cache.ReadCached(ctx, layer.Digest, frame.Data(), i*layer.ChunkSize()); err != nil {
+		return nil, fmt.Errorf("read the cache: %w", err)
 	}
 	return frame, nil
 }

@@ -52,8 +52,12 @@ func (l Layer) Chunks() int64 { return (l.Size + l.ChunkSize() - 1) / l.ChunkSiz
 type Frame []byte
 
 // NewFrame returns the frame of chunk i, with its data and signature yet to be filled in.
-func (l Layer) NewFrame(i int64) Frame {
-	f := make(Frame, 1+min(l.ChunkSize(), l.Size-i*l.ChunkSize())+SignatureSize)
+func (l Layer) NewFrame(i int64) Frame { return l.ReuseFrame(nil, i) }
+
+// ReuseFrame is like NewFrame, but uses the memory of old if that is large enough.
+func (l Layer) ReuseFrame(old Frame, i int64) Frame {
+	size := int(1 + min(l.ChunkSize(), l.Size-i*l.ChunkSize()) + SignatureSize)
+	f := slices.Grow(old[:0], size)[:size]
 	f[0] = MarkChunk
 	return f
 }
