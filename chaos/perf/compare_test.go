@@ -65,6 +65,7 @@ func TestCompareWithOtherRegistries(t *testing.T) {
 		h.compare("manifest/leader", h.singleNodeManifests("the leader", h.leader))
 		h.compare("manifest/follower", h.singleNodeManifests("a follower", h.follower))
 		both(h)
+		h.compare("pull/parallel", h.parallelPulls(256*harness.MiB))
 		h.compare("pull/1GiB", h.layerPulls(gib))
 		h.compare("ranges", h.distantClients)
 		h.compare("mix/calm", h.mix)
