@@ -14,7 +14,7 @@
 //     received bytes are saved.
 //   - Content whose existence was confirmed to a caller who may push is kept for the grace period (GC-8).
 //   - Every pull is recorded in the metadata, or else the loss of pulls is (see Handler.Run).
-//   - An upload that exceeds a quota is cancelled, before its body is read if its length is known.
+//   - An upload that exceeds a quota is cancelled, before its body is read if its length is known and above 64 KiB.
 //   - The same rules apply to a pull whether its content is stored, cached or passed through, and to a preheat (see admission.go).
 //   - Signature and vulnerability policies never deny a HEAD or a scanner. They exempt callers who may push to the
 //     repository, except for fail-closed rules in a pull-through cache.
@@ -41,7 +41,7 @@
 //
 // A blob therefore costs two proposals, or three with a PATCH. With Config.UploadKeys, the POST is deferred, and a small
 // blob costs one less (see meta/DESIGN.md). Each PATCH, PUT and deferred POST also needs one fresh View, because the
-// previous request may have gone to another node.
+// previous request may have gone to another node. The PUT of a blob of up to 64 KiB normally needs none.
 //
 // An interrupted PATCH is saved. An interrupted PUT without Content-Range is not: a client such as containerd, or a
 // reverse proxy, retries it with the same bytes, so the offset must be unchanged.

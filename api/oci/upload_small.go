@@ -12,12 +12,12 @@ import (
 // maxSmallBlob is the largest blob that commitSmall handles, in bytes.
 const maxSmallBlob = 64 << 10
 
-// commitSmall commits a small blob without first reading the latest state, which costs a round trip between regions. The state
+// commitSmall commits a small blob without first reading the latest state, which costs a round trip to another node. The state
 // machine authorizes the commit and checks the upload's revision, so an outdated state cannot cause a wrong response. If it returns
 // false, the upload is unchanged and the body can be read again.
 func (s *uploadSession) commitSmall(d meta.Digest) (done bool, err error) {
 	length := s.r.ContentLength
-	if s.Regions == nil || s.ranged || length < 0 || length > maxSmallBlob || !isUploadID(s.ref) {
+	if s.ranged || length < 0 || length > maxSmallBlob || !isUploadID(s.ref) {
 		return false, nil
 	}
 	var u *push.Upload
@@ -29,6 +29,9 @@ func (s *uploadSession) commitSmall(d meta.Digest) (done bool, err error) {
 		return true, err
 	}
 	if err != nil || checkOpen(u) != nil || u.GetOffset()+length > maxSmallBlob {
+		return false, nil
+	}
+	if u.GetOffset() > 0 && length > 0 { // the blob is neither wholly in the body nor wholly saved
 		return false, nil
 	}
 	a := s.newAttempt(u)

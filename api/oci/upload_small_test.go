@@ -77,7 +77,7 @@ func TestSmallPutOnAnOutdatedNode(t *testing.T) {
 					c.event(r, upload)
 				}
 				l := &outdatedLedger{recentLedger{Ledger: r.ledger, old: old}}
-				r.config.Ledger, r.config.Regions = l, emptyRegion{}
+				r.config.Ledger = l
 				_, url := r.node()
 				r.want(r.do("PUT", url+upload+"&digest="+sha([]byte("ab")), strings.NewReader(c.body), "As", "user:developer"), c.status)
 				if got := l.trips.Load(); got != c.trips {
