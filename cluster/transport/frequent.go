@@ -61,7 +61,7 @@ func (c *clientConn) invokeFrequent(ctx context.Context, method string, args, re
 		return false, nil
 	}
 	response, err := s.rpc.Recv()
-	if status.Code(err) == codes.Unimplemented {
+	if status.Code(err) == codes.Unimplemented && len(s.rpc.Trailer().Get(keyCallService)) == 0 {
 		s.close()
 		tcp.lacksCallService.Store(true)
 		return false, nil

@@ -7,11 +7,15 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
 	raftv1 "github.com/pontoon-registry/pontoon/proto/pontoon/raft/v1"
 )
+
+// keyCallService is a trailer that distinguishes a method's own Unimplemented error from that of a peer without CallService.
+const keyCallService = "pontoon-call-service"
 
 // callService runs the calls that arrive on reused streams. It is also the host's registrar, so that it has all unary methods.
 type callService struct {
@@ -44,6 +48,7 @@ func (s *callService) RegisterService(desc *grpc.ServiceDesc, service any) {
 // Call serves a stream until a call fails or the host stops. It receives in another goroutine, because only returning from the
 // handler interrupts Recv, and an idle stream must not delay a shutdown.
 func (s *callService) Call(stream raftv1.CallService_CallServer) error {
+	stream.SetTrailer(metadata.Pairs(keyCallService, "1"))
 	busy := make(chan struct{}, 1)
 	done := make(chan error, 1)
 	s.receiving.Go(func() { done <- s.serve(stream, busy) })

@@ -10,6 +10,7 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/connectivity"
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/peer"
@@ -140,5 +141,84 @@ func TestFrequentCallsReachAPeerWithoutCallService(t *testing.T) {
 	must(t, c.check(timeoutContext(t), ""))
 	if n := rejected.Load(); n != 1 {
 		t.Errorf("the peer rejected %d streams, want 1", n)
+	}
+}
+
+// handleChecks replaces the handler of a node's frequent calls. No call may be in progress.
+func (n *node) handleChecks(handle func() error) {
+	n.calls.methods[checkMethod] = func(context.Context, []byte) ([]byte, error) { return nil, handle() }
+}
+
+func TestFrequentCallsAreNotRepeatedIfTheirHandlerReturnsUnimplemented(t *testing.T) {
+	b := newAddressBook()
+	server := startNode(t, b, "node-b")
+	c := connectFrequent(t, startNode(t, b, "node-a"))
+	server.handleChecks(func() error { return status.Error(codes.Unimplemented, "unsupported command") })
+	for range 2 { // on a reused stream, and on a new one
+		wantRejected(t, c.check(timeoutContext(t), ""), codes.Unimplemented, "unsupported command")
+	}
+}
+
+// A late response would give the next call an outdated read index.
+func TestFrequentCallsNeverGetTheResponseOfACanceledCall(t *testing.T) {
+	b := newAddressBook()
+	server := startNode(t, b, "node-b")
+	c := connectFrequent(t, startNode(t, b, "node-a"))
+	ctx, cancel := context.WithCancel(timeoutContext(t))
+	defer cancel()
+	returned, release := context.WithCancel(timeoutContext(t))
+	defer release()
+	server.handleChecks(func() error {
+		if ctx.Err() != nil {
+			return status.Error(codes.Aborted, "second call")
+		}
+		cancel()
+		<-returned.Done()
+		return nil
+	})
+	wantRejected(t, c.check(ctx, ""), codes.Canceled)
+	release()
+	wantRejected(t, c.check(timeoutContext(t), ""), codes.Aborted, "second call")
+}
+
+func TestFrequentCallsFinishDuringAShutdown(t *testing.T) {
+	b := newAddressBook()
+	server := startNode(t, b, "node-b", func(c *Config) { c.DrainTimeout = time.Hour })
+	c := connectFrequent(t, startNode(t, b, "node-a"))
+	ctx, cc := timeoutContext(t), c.conn.cc
+	server.handleChecks(func() error {
+		go server.stop() // the node's cleanup waits for it
+		cc.WaitForStateChange(ctx, connectivity.Ready)
+		return nil
+	})
+	must(t, c.check(ctx, ""))
+}
+
+func TestFrequentCallsSucceedAfterAnIdleStreamHasEnded(t *testing.T) {
+	b := newAddressBook()
+	startNode(t, b, "node-b")
+	c := connectFrequent(t, startNode(t, b, "node-a"))
+	idle := c.idleStream(t)
+	idle.close()
+	_, err := idle.rpc.Recv()
+	wantRejected(t, err, codes.Canceled)
+	must(t, c.check(timeoutContext(t), ""))
+}
+
+func TestFrequentCallsCloseAnUnresponsiveConnection(t *testing.T) {
+	b := newAddressBook()
+	p := startProxy(t, startNode(t, b, "node-b").Addr().String())
+	b.set("node-b", p.ln.Addr().String())
+	c := connectFrequent(t, startNode(t, b, "node-a", func(c *Config) { c.SilentAfter = time.Nanosecond }))
+	tcp := c.conn.tcp.Load()
+	p.blackhole()
+	defer p.heal()
+	for range 5 { // data that was already in transit can arrive during the first call
+		ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
+		_ = c.check(ctx, "")
+		cancel()
+	}
+	if tcp.SetDeadline(time.Time{}) == nil {
+		t.Error("the connection is still open")
 	}
 }
