@@ -53,8 +53,11 @@ func (t *Trail) listCopies(ctx context.Context, r *Reading, c clusterView, o rea
 	}
 }
 
-// renewListings runs until ctx is done. A node that serves no searches makes no requests.
+// renewListings runs until ctx is done. A node that has no archive, or serves no searches, makes no requests.
 func (t *Trail) renewListings(ctx context.Context) {
+	if t.cfg.Archive == nil && t.cfg.Inherited == nil {
+		return
+	}
 	backoff := job.Backoff{Initial: listingCheck, Max: time.Hour}
 	for delay := listingCheck; pace.Wait(ctx, delay); {
 		if time.Since(time.Unix(t.lastSearch.Load(), 0)) > listingDemand {

@@ -245,3 +245,25 @@ func TestTheListingIsRenewedOnlyAfterASearch(t *testing.T) {
 		}
 	})
 }
+
+func TestNoListingIsRenewedWithoutAnArchive(t *testing.T) {
+	withFixture(t, func(f *fixture) {
+		var calls atomic.Int64
+		trail := f.open("solo", func(c *Config) {
+			c.Archive = nil
+			c.Dial = func(node string) (grpc.ClientConnInterface, error) {
+				calls.Add(1)
+				return f.conns[node], nil
+			}
+		})
+		f.open("two")
+		f.search(trail, &query{NewestFirst: true})
+		calls.Store(0)
+		ctx, cancel := context.WithTimeout(f.Context(), time.Hour)
+		defer cancel()
+		trail.renewListings(ctx)
+		if got := calls.Load(); got > 0 {
+			t.Errorf("%d calls to the other node", got)
+		}
+	})
+}
