@@ -68,6 +68,7 @@ type rankedImage struct {
 // Overview returns the security overview of the repositories that the caller may pull from.
 func (b Browser) Overview(q OverviewQuery) (*Overview, error) {
 	o, s := &Overview{query: q}, b.v.summarizer(q.Spent)
+	s.ignoresPulls = q.PulledSince == 0
 	for name := range b.pullableRepositories(q.Scope, "") {
 		r := s.repository(name)
 		o.repositories = append(o.repositories, r)

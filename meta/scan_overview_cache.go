@@ -18,9 +18,9 @@ import (
 // vulnerabilities for each request. As in rowCache, Apply records the index of each write in a slot. A reader replaces the
 // summaries whose slots have been written, so the overview is never older than its view.
 type overviewCache struct {
-	// contents has the writes to the manifests and pulls of repositories, and results those to the scan results of digests.
-	contents [cacheSlots]atomic.Uint64
-	results  [1 << 16]atomic.Uint64
+	// contents and pulls have the writes to the manifests and pulls of repositories, and results those to the scan results of digests.
+	contents, pulls [cacheSlots]atomic.Uint64
+	results         [1 << 16]atomic.Uint64
 	// lastResult is the highest index in results.
 	lastResult atomic.Uint64
 
@@ -38,8 +38,9 @@ type findingVariant struct {
 	// names has the ID, the first package and the scanner, each followed by NUL.
 	names string
 	// rank is 1 plus the highest severity in the image, and fixableRank the same among the packages with a fix, or 0.
-	// A variant of rank 0 exists only for searches: it is a suppressed vulnerability, or a further package without an ID.
 	rank, fixableRank uint8
+	// searchRank replaces rank in a variant that exists only for searches: a suppressed vulnerability, or a further package without an ID.
+	searchRank uint8
 }
 
 func (f findingVariant) split() (id, name, scanner string) {
@@ -95,7 +96,10 @@ const (
 func (c *overviewCache) invalidate(writes []write, index uint64) {
 	for _, w := range writes {
 		switch rest := w.key[1:]; w.key[0] {
-		case rangeManifest, rangePulls:
+		case rangePulls:
+			repository, _, _ := strings.Cut(rest, "\x00")
+			c.pulls[slotOf(repository)].Store(index)
+		case rangeManifest:
 			repository, _, _ := strings.Cut(rest, "\x00")
 			c.contents[slotOf(repository)].Store(index)
 		case rangeAttachments:
@@ -128,11 +132,13 @@ type summarizer struct {
 	scanners []*metav1.Scanner
 	// spent is called before a manifest is read. If it returns true, the manifest stays unread.
 	spent func() bool
+	// ignoresPulls allows summaries with outdated pulls, which most repositories of a busy registry have.
+	ignoresPulls bool
 }
 
 func (v *View) summarizer(spent func() bool) summarizer {
 	v.SkipHotRows()
-	return summarizer{&v.backing.overview, v, v.scanners(), spent}
+	return summarizer{overviewCache: &v.backing.overview, v: v, scanners: v.scanners(), spent: spent}
 }
 
 // repository returns a summary that is at least as recent as the view.
@@ -157,10 +163,11 @@ func (s summarizer) repository(name string) *repositorySummary {
 	}
 	isOutdated := func(m manifestSummary) bool { return s.results[m.digest.slot()].Load() > old.index }
 	hasSameManifests := !old.incomplete && s.contents[slotOf(name)].Load() <= old.index
-	if hasSameManifests && s.lastResult.Load() <= old.index {
-		return old
-	}
-	if hasSameManifests && !s.hasResultsAfter(old, old.index) {
+	hasSamePulls := s.pulls[slotOf(name)].Load() <= old.index
+	if hasSameManifests && (hasSamePulls || s.ignoresPulls) && !s.hasResultsAfter(old, old.index) {
+		if !hasSamePulls || s.lastResult.Load() <= old.index {
+			return old
+		}
 		next.manifests, next.precomputed = old.manifests, old.precomputed // with the newer index, the next call checks no manifest
 		s.repositories[name] = next
 		return next
@@ -242,9 +249,9 @@ func (s summarizer) readFindings(repository, scanner string, d Digest, m *manife
 	for _, f := range s.v.attachments(repository, d, scanner).GetStatements() {
 		suppressed[findingName(f)] = f.GetVexHonoured()
 	}
-	addForSearches := func(id, name string) {
+	addForSearches := func(id, name string, severity metav1.Severity) {
 		names := id + "\x00" + name + "\x00\x00"
-		byID[names] = findingVariant{names: names}
+		byID[names] = findingVariant{names: names, searchRank: max(byID[names].searchRank, 1+uint8(severity))}
 	}
 	var counts, fixable [severityCount]uint16
 	prefix := reportKey(nil, rangeFinding, d, scanner)
@@ -253,12 +260,12 @@ func (s summarizer) readFindings(repository, scanner string, d Digest, m *manife
 		class := rest[1]
 		severity, id, name := cutFindingKey(rest)
 		if class == classSuppressed || suppressed[string(rest[2:])] {
-			addForSearches(id, name)
+			addForSearches(id, name, severity)
 			return true
 		}
 		variant, found := byID[id]
 		if found {
-			addForSearches("", name)
+			addForSearches("", name, severity)
 		} else {
 			variant.names = id + "\x00" + name + "\x00" + scanner + "\x00"
 		}

@@ -102,3 +102,56 @@ func TestSummariesRuleOutOnlyImagesThatCannotMatch(t *testing.T) {
 		t.Errorf("a view that is older than the summaries got %v, %v", page, err)
 	}
 }
+
+//test:no-replay
+func TestPullsOutdateOnlyTheOverviewOfPulledImages(t *testing.T) {
+	c, images := newSummarizedFixture(t)
+	other := c.build("other")
+	c.must(c.put("b/app", other))
+	c.report(&metav1.PutReport{Repository: "b/app", Digest: other.Bytes(), Scanner: "s"})
+	c.wall += hour
+	pulls := []*metav1.PullCount{{Repository: app, Digest: images[0].Bytes(), Count: 1}}
+	c.must(c.do(&metav1.Command{Kind: &metav1.Command_AddPulls{AddPulls: &metav1.AddPulls{Pulls: pulls}}}))
+	o, err := c.browser().Overview(OverviewQuery{Scope: Scope{Project: "a"}, Spent: func() bool { return true }})
+	if err != nil || o.Incomplete || int(o.Totals.Images) != len(images) {
+		t.Errorf("without time to read, got %+v, %v", o.Totals, err)
+	}
+	o, err = c.browser().Overview(OverviewQuery{PulledSince: c.wall - hour/2, Spent: func() bool { return false }})
+	if err != nil || o.Totals.Images != 1 {
+		t.Errorf("for the pulled images, got %+v, %v", o.Totals, err)
+	}
+}
+
+//test:no-replay
+func TestSummariesRuleOutAVulnerabilityInTwoPackagesByItsSeverity(t *testing.T) {
+	c, images := newSummarizedFixture(t)
+	for _, d := range images[:2] {
+		c.scan(d, inPackage("CVE-1", "curl", "high"), inPackage("CVE-1", "wget", "high"))
+	}
+	c.summarize()
+	q := ImageQuery{SearchQuery: SearchQuery{Size: 1, Spent: func() bool { return true }}, Severity: metav1.Severity_SEVERITY_CRITICAL}
+	if page, err := c.browser().Images(q, c.wall); err != nil || page.Next != "" {
+		t.Errorf("a search without matches has read reports: got %v, %v", page, err)
+	}
+	c.finds("", ImageQuery{Text: "wget", Severity: metav1.Severity_SEVERITY_HIGH}, "a/app:=CVE-1 a/app:=CVE-1")
+}
+
+//test:no-replay
+func TestASearchDoesNotCompareTheVulnerabilitiesOfOtherProjects(t *testing.T) {
+	c, images := newSummarizedFixture(t)
+	var many []*metav1.Finding
+	for i := range 1000 {
+		many = append(many, inPackage(fmt.Sprint("CVE-", i), "curl", "high"))
+	}
+	c.scan(images[0], many...)
+	c.must(c.put("b/app", images[1]))
+	c.summarize()
+	b, q := c.browser(), SearchQuery{Scope: Scope{Project: "b"}, Size: 1, Spent: func() bool { return false }}
+	allocations := testing.AllocsPerRun(5, func() { // each comparison allocates
+		_, err := b.Images(ImageQuery{SearchQuery: q, Text: "wget"}, c.wall)
+		c.must(err)
+	})
+	if int(allocations) >= len(many) {
+		t.Errorf("got %v allocations", allocations)
+	}
+}

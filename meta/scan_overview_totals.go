@@ -54,18 +54,6 @@ func (s variantSet) each(fn func(number int)) {
 	}
 }
 
-// isSubsetOf reports whether a plain bit set has every number of s.
-func (s variantSet) isSubsetOf(plain []byte) bool {
-	for at := 0; s != ""; {
-		distance, set, rest := s.cut()
-		at, s = at+distance, rest
-		if at >= len(plain) || set&^plain[at] != 0 {
-			return false
-		}
-	}
-	return true
-}
-
 // repositoryTotals counts what a query selects in one repository.
 type repositoryTotals struct {
 	OverviewTotals

@@ -1,6 +1,7 @@
 package meta
 
 import (
+	"math/bits"
 	"slices"
 
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
@@ -14,24 +15,43 @@ const maxSkipped = 128
 type summaryFilter struct {
 	*overviewCache
 	search *imageSearch
-	// unwanted is a plain bit set of the variants that do not match.
+	// known has the variants at the start of the search. unwanted is a plain bit set of those that were found not to match.
+	known    []findingVariant
 	unwanted []byte
 }
 
 func (s *imageSearch) summaryFilter() summaryFilter {
 	f := summaryFilter{overviewCache: &s.v.backing.overview, search: s}
 	f.mu.Lock()
-	variants := f.variants
+	f.known = f.variants
 	f.mu.Unlock()
-	f.unwanted = make([]byte, len(variants)/8+1)
-	for i, variant := range variants {
-		id, name, _ := variant.split()
-		isLessSevere := variant.rank > 0 && metav1.Severity(variant.rank) <= s.filter.severity
-		if isLessSevere || !s.filter.matches(id, name) {
-			f.unwanted[i/8] |= 1 << (i % 8)
+	f.unwanted = make([]byte, len(f.known)/8+1)
+	return f
+}
+
+// excludesAll reports whether no variant of a set matches. Variants are compared on demand, so that the search of a project does not
+// depend on the vulnerabilities of other projects.
+func (f summaryFilter) excludesAll(s variantSet) bool {
+	for at := 0; s != ""; {
+		distance, set, rest := s.cut()
+		at, s = at+distance, rest
+		if 8*at+bits.Len8(set) > len(f.known) {
+			return false
+		}
+		for set &^= f.unwanted[at]; set != 0; set &= set - 1 {
+			bit := bits.TrailingZeros8(set)
+			if f.matches(f.known[8*at+bit]) {
+				return false
+			}
+			f.unwanted[at] |= 1 << bit
 		}
 	}
-	return f
+	return true
+}
+
+func (f summaryFilter) matches(variant findingVariant) bool {
+	id, name, _ := variant.split()
+	return metav1.Severity(max(variant.rank, variant.searchRank)) > f.search.filter.severity && f.search.filter.matches(id, name)
 }
 
 // summaryOf returns the complete summary of a repository, which may be outdated, or nil.
@@ -57,7 +77,7 @@ func (f summaryFilter) excludesManifest(r *repositorySummary, m *manifestSummary
 	case f.search.query.Unscanned:
 		return m.state == summaryScanned
 	}
-	return m.variants.isSubsetOf(f.unwanted)
+	return f.excludesAll(m.variants)
 }
 
 func (f summaryFilter) excludesRepository(r *repositorySummary) bool {
@@ -65,7 +85,7 @@ func (f summaryFilter) excludesRepository(r *repositorySummary) bool {
 		return false
 	}
 	if r.precomputed != nil && !f.search.query.Unscanned {
-		return r.precomputed.variants.isSubsetOf(f.unwanted) && !f.hasResultsAfter(r, min(r.index, f.search.v.index))
+		return f.excludesAll(r.precomputed.variants) && !f.hasResultsAfter(r, min(r.index, f.search.v.index))
 	}
 	return !slices.ContainsFunc(r.manifests, func(m manifestSummary) bool { return !f.excludesManifest(r, &m) })
 }
