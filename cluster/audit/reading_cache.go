@@ -10,6 +10,7 @@ import (
 	"github.com/pontoon-registry/pontoon/cluster/internal/job"
 	"github.com/pontoon-registry/pontoon/cluster/journal"
 	"github.com/pontoon-registry/pontoon/cluster/pace"
+	"github.com/pontoon-registry/pontoon/meta/health"
 )
 
 // listingAge limits how long searches from the newest record reuse a listing of the archive, which takes a request for each node
@@ -63,14 +64,17 @@ func (t *Trail) renewListings(ctx context.Context) {
 		if time.Since(time.Unix(t.lastSearch.Load(), 0)) > listingDemand {
 			continue
 		}
+		health.Progress(ctx)
+		var succeeded time.Time
 		o := readOptions{since: timestamppb.Now(), listingAge: listingAge - 2*listingCheck}
 		_ = t.withReading(ctx, o, func(r *Reading) error { // after a failure, the next search lists the archive and reports the cause
 			delay = backoff.Next(delay)
 			if len(r.missing) == 0 {
-				delay = listingCheck
+				delay, succeeded = listingCheck, time.Now()
 			}
 			return nil
 		})
+		health.Schedule(ctx, succeeded, time.Time{})
 	}
 }
 

@@ -212,7 +212,7 @@ func (t *Trail) Run(ctx context.Context) error {
 	tasks.Go(func() { t.drain(ctx) })
 	tasks.Go(func() { t.checkArchiveAhead(ctx) })
 	tasks.Go(func() { t.followProjects(ctx) })
-	tasks.Go(func() { t.renewListings(ctx) })
+	tasks.Go(func() { t.renewListings(health.Part(ctx, "list the backups")) })
 	tasks.Go(func() {
 		t.indexes.load(ctx)
 		every(sweepInterval, "index", t.indexSegments)
