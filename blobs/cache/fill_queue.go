@@ -74,11 +74,16 @@ func (q *blockQueue) add(i int64, publish bool) {
 // writeQueued writes the blocks of q until it is closed and empty.
 func (f *fill) writeQueued(ctx context.Context, q *blockQueue) error {
 	for next, open := f.first, true; open; {
+		timedOut := false
 		select {
 		case _, open = <-q.due:
 		case <-q.timer.C:
+			timedOut = true
 		}
 		sealed := q.end.Load()
+		if open && !timedOut { // the next batch is still growing
+			sealed -= sealed % q.batch
+		}
 		for next < sealed {
 			end := min(sealed, next-next%q.batch+q.batch)
 			err := f.writeBlocks(ctx, next, q.from(next)[:f.lengthOf(next, end)], min(end, q.publicEnd.Load()))
