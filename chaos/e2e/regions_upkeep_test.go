@@ -94,12 +94,12 @@ func TestRegionalStoresAreRepairedAndCollected(t *testing.T) {
 	c.await([]byte(`{"imported":true}`), inAllRegions, "region", "list")
 
 	layer, digest := c.push(far, "v1")
-	leader.WaitFilled()
+	leader.WaitNonePending()
 	harness.Must(t, os.Remove(c.fileOf(0, layer)))
 	harness.Must(t, os.WriteFile(c.fileOf(2, layer), bytes.ToUpper(layer), 0o600))
 	expectSuccess(t, leader, "queued for a new copy", "storage", "scrub", "--wait")
 	c.await(layer, inAllRegions, "region", "list")
-	leader.WaitFilled()
+	leader.WaitNonePending()
 	harness.Must(t, os.Remove(c.fileOf(1, layer)))
 	c.await(layer, inAllRegions, "gc", "verify", "--mark-lost")
 
@@ -112,7 +112,7 @@ func TestRegionalStoresAreRepairedAndCollected(t *testing.T) {
 	leader.MustCLI("gc", "verify")
 
 	layer, digest = c.push(far, "v2")
-	leader.WaitFilled()
+	leader.WaitNonePending()
 	harness.Must(t, os.Rename(c.roots[0], filepath.Join(t.TempDir(), "lost"))) // the leader's own store
 	leader.WaitForOutput("problem: region0", "region", "list")
 	harness.Must(t, os.Remove(c.fileOf(1, layer)))

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -156,10 +157,26 @@ func AddRegions(d *Cluster) {
 	n.WaitFilled()
 }
 
-// WaitFilled waits until the node reports that every region's store has every layer.
+// WaitFilled waits until every region's store has the layers from before it was added. Later layers may be pending.
 func (n *Node) WaitFilled() {
 	n.T.Helper()
 	n.MustCLI("region", "list", "--wait", "110s")
+}
+
+// pendingCell matches a nonempty PENDING cell of `pontoon region list`.
+var pendingCell = regexp.MustCompile(`\d layers? \(`)
+
+// WaitNonePending waits until every region's store has a recorded copy of every layer.
+func (n *Node) WaitNonePending() {
+	n.T.Helper()
+	n.WaitFilled()
+	Eventually(n.T, SettleTimeout, "the pending copies", func() error {
+		out, err := n.CLI("region", "list")
+		if pendingCell.MatchString(out) {
+			return fmt.Errorf("copies are pending:\n%s", out)
+		}
+		return err
+	})
 }
 
 // AwaitPlacement waits up to SettleTimeout until each region has exactly one voter.

@@ -57,7 +57,7 @@ func testCutOff(t *testing.T, cutOff func(*harness.Regions, int) (heal func())) 
 	near, far := c.Nodes[0], c.Nodes[2]
 	kept, deleted := clients[0].PushTiny(t, harness.TeamRepo, "kept"), clients[1].PushTiny(t, harness.TeamRepo, "deleted")
 	c.WaitCopied(kept.Blob, deleted.Blob)
-	far.WaitFilled()
+	far.WaitNonePending()
 	heal := cutOff(c.Regions, 2)
 
 	newer := clients[0].PushTiny(t, harness.TeamRepo, "newer")
