@@ -6,7 +6,6 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"time"
 
@@ -19,8 +18,13 @@ const (
 	batchDelay = time.Second
 	// maxRecent limits the manifests whose further pulls may be delayed. It must stay well below maxPulls.
 	maxRecent = 20_000
-	// pullRows limits the manifests in one command, to stay far below the log's entry size limit.
-	pullRows = 1000
+	// pullRows is the usual limit of manifests in one command. Reads and writes wait while a command is applied, and each
+	// manifest needs several lookups.
+	pullRows = 100
+	// backlogRows is the limit once a report has taken backlogAfter, so that a node with a distant leader keeps up, and at
+	// shutdown. It stays far below the log's entry size limit.
+	backlogRows  = 1000
+	backlogAfter = time.Second
 )
 
 // reporter writes pulls to the metadata, where retention relies on them. A pull may be reported twice, but is never
@@ -51,7 +55,7 @@ func (h *Handler) Run(ctx context.Context) error {
 		h.Log.InfoContext(ctx, "this node stopped before it had reported all pulls: for retention, every image counts as pulled now")
 	}
 	for r.await(ctx) {
-		r.report(ctx, r.markerErr != nil || !time.Now().Before(r.due))
+		r.report(ctx, r.markerErr != nil || !time.Now().Before(r.due), pullRows)
 	}
 	timeout := h.ProposeTimeout
 	if r.failing {
@@ -59,7 +63,7 @@ func (h *Handler) Run(ctx context.Context) error {
 	}
 	finalCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), timeout)
 	defer cancel()
-	r.report(finalCtx, true)
+	r.report(finalCtx, true, backlogRows)
 	return nil
 }
 
@@ -89,8 +93,9 @@ func (r *reporter) await(ctx context.Context) bool {
 	}
 }
 
-// report proposes all pending pulls or, if all is false, only those of manifests that were not reported recently.
-func (r *reporter) report(ctx context.Context, all bool) {
+// report proposes all pending pulls or, if all is false, only those of manifests that were not reported recently. rows is
+// the initial limit of manifests in one command.
+func (r *reporter) report(ctx context.Context, all bool, rows int) {
 	taken := r.pulls.take()
 	r.pending.lost = r.pending.lost || taken.lost
 	for key, n := range taken.counts {
@@ -104,7 +109,7 @@ func (r *reporter) report(ctx context.Context, all bool) {
 	if all {
 		r.recent, r.due = map[pullKey]bool{}, time.Now().Add(r.PullsInterval)
 	}
-	err := r.proposePending(ctx)
+	err := r.proposePending(ctx, rows)
 	if errors.Is(ctx.Err(), context.Canceled) {
 		return // Run makes a final report
 	}
@@ -120,7 +125,7 @@ func (r *reporter) report(ctx context.Context, all bool) {
 }
 
 // proposePending proposes the pending pulls of manifests that are not in recent. It stops at the first error.
-func (r *reporter) proposePending(ctx context.Context) error {
+func (r *reporter) proposePending(ctx context.Context, rows int) error {
 	if r.pending.lost {
 		if err := r.proposePulls(ctx, &metav1.AddPulls{Lost: true}); err != nil {
 			return err
@@ -133,7 +138,13 @@ func (r *reporter) proposePending(ctx context.Context) error {
 			due = append(due, key)
 		}
 	}
-	for keys := range slices.Chunk(due, pullRows) {
+	began := time.Now()
+	for len(due) > 0 {
+		if time.Since(began) >= backlogAfter {
+			rows = backlogRows
+		}
+		keys := due[:min(rows, len(due))]
+		due = due[len(keys):]
 		health.Progress(ctx)
 		add := &metav1.AddPulls{}
 		for _, key := range keys {

@@ -182,6 +182,43 @@ func TestPullsOverLimitAreReportedAsLost(t *testing.T) {
 	})
 }
 
+func TestPullsAreReportedInSmallCommandsUnlessTimeIsShort(t *testing.T) {
+	const manifests = 5000
+	for _, c := range []struct {
+		name        string
+		latency     time.Duration
+		shutdown    bool
+		wantLargest int
+	}{
+		{"nearby leader", 5 * time.Millisecond, false, 100},
+		{"distant leader", 250 * time.Millisecond, false, 1000},
+		{"shutdown", 5 * time.Millisecond, true, 1000},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			countPulls(t, func(t *testing.T, r *pullRig) {
+				var total, largest int
+				r.ledger.reject = func(command *metav1.Command) error {
+					time.Sleep(c.latency)
+					rows := len(command.GetAddPulls().GetPulls())
+					total += rows
+					largest = max(largest, rows)
+					return nil
+				}
+				for i := range manifests {
+					r.handler.pulls.add(strconv.Itoa(i), r.parse(r.digest))
+				}
+				if c.shutdown {
+					r.stop()
+				}
+				r.wantAfter(4*time.Second, pullState{})
+				if total != manifests || largest != c.wantLargest {
+					t.Errorf("reported %d manifests, up to %d in a command; want %d and %d", total, largest, manifests, c.wantLargest)
+				}
+			})
+		})
+	}
+}
+
 func TestPullsAreNotBatchedWithoutMarkerFile(t *testing.T) {
 	countPulls(t, func(_ *testing.T, r *pullRig) {
 		r.must(os.Remove(filepath.Dir(r.config.PullsMarker)))
