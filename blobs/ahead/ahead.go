@@ -72,7 +72,7 @@ type store struct {
 }
 
 // New returns a Store that reads ahead from below, using at most bound bytes of memory. One stream uses at most half of
-// that.
+// that, rounded up to a whole range.
 func New(below blobs.Store, memory Memory, bound int64) blobs.Store {
 	return newStore(below, memory, bound, rangeSize)
 }
@@ -125,12 +125,12 @@ func (s *store) isLowLatency(latency time.Duration) bool {
 }
 
 // grant reserves additional ranges for a stream and returns their number. held is how many ranges the stream already has,
-// and left how many it has yet to request. A stream's share is half of the sum of its own and the free ranges, so shares
-// converge and new streams find some free. A stream whose share is below minShare gets none.
+// and left how many it has yet to request. A stream's share is half of the sum of its own and the free ranges, rounded up,
+// so shares converge. A stream whose share is below minShare gets none.
 func (s *store) grant(held, minShare, left int) int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	share := min(maxRanges, (held+s.free)/2)
+	share := min(maxRanges, (held+s.free+1)/2)
 	more := min(share-held, left)
 	if share < minShare || more <= 0 || time.Now().Before(s.suspendedUntil) || !s.memory.Lend(int64(more)*s.size) {
 		return 0

@@ -160,6 +160,19 @@ func TestHighLatencyStoreIsReadInParallelRanges(t *testing.T) {
 		})
 }
 
+func TestDefaultMemoryAllowsAllRangesOfOneStream(t *testing.T) {
+	const defaultRanges = (240 << 20) / 4 / rangeSize
+	synctest.Test(t, func(t *testing.T) {
+		pull := func(ranges int) time.Duration {
+			d := newSlowStore()
+			return d.pull(t, d.wrap(t, ranges), 0, layer, nil)
+		}
+		if got, want := pull(defaultRanges), pull(100); got != want {
+			t.Errorf("the pull took %v, and takes %v with ample memory", got, want)
+		}
+	})
+}
+
 func TestSingleRequestWhenRangesWouldNotHelp(t *testing.T) {
 	type read struct {
 		latency, pace, client time.Duration
@@ -171,7 +184,7 @@ func TestSingleRequestWhenRangesWouldNotHelp(t *testing.T) {
 		"a slow client":             {50 * ms, 100 * ms, 300 * ms, layer, 16},
 		"a stream that is fast":     {50 * ms, 5 * ms, 0, layer, 16},
 		"a way too narrow for more": {50 * ms, rangeTimeout + ms, 0, layer, 16},
-		"a low bound":               {50 * ms, 100 * ms, 0, layer, 3},
+		"a low bound":               {50 * ms, 100 * ms, 0, layer, 2},
 	}, func(t *testing.T, c read) {
 		d := newSlowStore()
 		d.latency, d.pace = c.latency, c.pace

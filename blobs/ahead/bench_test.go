@@ -37,7 +37,7 @@ func BenchmarkPullFromAfar(b *testing.B) {
 	for _, way := range []struct {
 		name  string
 		store blobs.Store
-	}{{"one stream", plain}, {"ranges", New(plain, driver, 64<<20)}} {
+	}{{"one stream", plain}, {"ranges", New(plain, driver, 60<<20)}} {
 		b.Run(way.name, func(b *testing.B) {
 			b.SetBytes(size)
 			requests.Store(0)

@@ -41,7 +41,7 @@ type Config struct {
 	// Proxy [proxy] is the URL of an HTTP proxy. Default: the environment variables HTTPS_PROXY, HTTP_PROXY and NO_PROXY.
 	Proxy string
 	// Memory [memory] is the size of the buffer pool that all uploads and Store.Lend share, in bytes. Each upload uses
-	// another 32 KiB. Default: 256 MiB; minimum: 8 MiB.
+	// another 32 KiB. Default: 240 MiB; minimum: 8 MiB.
 	Memory int64
 	// MaxCalls [maxcalls] limits concurrent calls, not counting open streams. Default: 256; range: 1 to 10,000.
 	MaxCalls int
@@ -97,7 +97,7 @@ func (c Config) withDefaults() Config {
 	}
 	c.Realm = cmp.Or(c.Realm, "core.windows.net")
 	c.ServiceURL = strings.TrimRight(cmp.Or(c.ServiceURL, "https://"+c.AccountName+".blob."+c.Realm), "/")
-	c.Memory = cmp.Or(c.Memory, 256<<20)
+	c.Memory = cmp.Or(c.Memory, 240<<20)
 	c.MaxCalls = cmp.Or(c.MaxCalls, 256)
 	c.MaxAttempts = cmp.Or(c.MaxAttempts, 4)
 	c.CallTimeout = cmp.Or(c.CallTimeout, 15*time.Second)

@@ -67,7 +67,7 @@ type Config struct {
 	// if the server rejects the header.
 	Checksums string
 	// Memory [memory] is the size of the buffer pool that all uploads and Store.Lend share, in bytes. Each upload uses
-	// another 32 KiB. Default: 256 MiB; minimum: 8 MiB. Warning: a small pool slows concurrent uploads, which then spill
+	// another 32 KiB. Default: 240 MiB; minimum: 8 MiB. Warning: a small pool slows concurrent uploads, which then spill
 	// to the store.
 	Memory int64
 	// MaxCalls [maxcalls] limits concurrent calls, not counting open streams. Default: 256; range: 1 to 10,000.
@@ -99,7 +99,7 @@ func (c Config) withDefaults() Config {
 	if c.UserAgent == "" {
 		c.UserAgent = "pontoon"
 	}
-	c.Memory = orDefault(c.Memory, 256<<20)
+	c.Memory = orDefault(c.Memory, 240<<20)
 	c.MaxCalls = orDefault(c.MaxCalls, 256)
 	c.MaxAttempts = orDefault(c.MaxAttempts, 4)
 	c.CallTimeout = orDefault(c.CallTimeout, 15*time.Second)

@@ -110,7 +110,8 @@ func (c *ClientConfig) keys(callsKey string) []key {
 // limitKeys returns the keys of the limits that every bucket driver has, without a section.
 func limitKeys(callsKey string, memory, maxCalls, maxAttempts *int64, callTimeout, readTimeout *time.Duration) []key {
 	return []key{
-		{path: "memory", into: byteSize{memory, 8 << 20, 1 << 40}, def: "256MiB",
+		// With a higher default, 100 large pushes approach 400 MiB. With a lower one, a pull reads fewer ranges ahead.
+		{path: "memory", into: byteSize{memory, 8 << 20, 1 << 40}, def: "240MiB",
 			doc: "Total memory for upload buffers. Pulls from an object store with high latency can use up to a quarter of it."},
 		{
 			path: callsKey,

@@ -49,7 +49,8 @@ const (
 	// baseMemory is the memory that a node needs besides ballast and upload buffers, in bytes. It includes the state's
 	// cache.
 	baseMemory = 144 << 20
-	// programMemory is the part of baseMemory that the executable's pages use. Go's memory limit does not count it.
+	// programMemory is the part of baseMemory that is reserved for the executable's pages, which Go's memory limit does not
+	// count. The kernel maps more of them while memory is plentiful.
 	programMemory = 48 << 20
 )
 

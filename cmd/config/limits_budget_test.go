@@ -44,11 +44,11 @@ func TestBudgetFitsResourceLimits(t *testing.T) {
 
 // The test uses the limits of the packaged service and a machine with 2.5 GiB.
 func TestAmpleLimitsLowerNoSetting(t *testing.T) {
-	for text, heap := range map[string]int64{"": 256 + 144 + 64, s3Config: 256 + 96 + 64} {
+	for text, heap := range map[string]int64{"": 240 + 144 + 64, s3Config: 240 + 96 + 64} {
 		c := mustParse(t, text).Config
 		for _, g := range []Given{{}, {files: 65536, memory: 2560 << 20}} {
 			p := newBudget(g, c)
-			if p.clients != 8192 || p.calls != 256 || p.uploads != 256<<20 || p.heap != heap<<20 || p.ballast != 64<<20 || p.windows != 128<<20 || p.node.Cache != 0 || p.node.WriteBuffer != 0 {
+			if p.clients != 8192 || p.calls != 256 || p.uploads != 240<<20 || p.heap != heap<<20 || p.ballast != 64<<20 || p.windows != 128<<20 || p.node.Cache != 0 || p.node.WriteBuffer != 0 {
 				t.Errorf("of %+v: %+v", g, p)
 			}
 			if err := checkMinimums(g, c); err != nil {
@@ -105,12 +105,12 @@ func TestLoweredSettingsAreLogged(t *testing.T) {
 	}
 	release()
 	for _, want := range []string{"key=http.maxconnections configured=8192 now=", "key=storage.s3.maxcalls configured=256 now=102",
-		"key=storage.s3.memory configured=268435456 now="} {
+		"key=storage.s3.memory configured=251658240 now="} {
 		if strings.Count(log.String(), want) != 1 {
 			t.Errorf("no %q in\n%s", want, log.String())
 		}
 	}
-	if c.HTTP.MaxConnections >= 8192 || c.Storage.S3.MaxCalls != 102 || c.Storage.S3.Memory >= 256<<20 {
+	if c.HTTP.MaxConnections >= 8192 || c.Storage.S3.MaxCalls != 102 || c.Storage.S3.Memory >= 240<<20 {
 		t.Errorf("in effect are %d connections, %d calls, %d bytes", c.HTTP.MaxConnections, c.Storage.S3.MaxCalls, c.Storage.S3.Memory)
 	}
 	if err := c.Limits.Check().Run(t.Context()); err == nil || !strings.Contains(err.Error(), "open file limit is 1024, enough for ") ||
