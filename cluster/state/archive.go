@@ -20,6 +20,8 @@ const (
 	tarBlock = 512
 	// maxArchiveFiles limits the number of files that Unpack accepts.
 	maxArchiveFiles = 1 << 20
+	// syncBytes limits the unsynced data of Unpack. Syncing a whole table at once stalls other writers on the same disk.
+	syncBytes = 4 << 20
 )
 
 // archiveFile is a file in an archive.
@@ -208,8 +210,27 @@ func writeNew(path string, from io.Reader) error {
 	if err != nil {
 		return err
 	}
-	_, err = io.Copy(f, from)
-	return errors.Join(err, f.Sync(), f.Close())
+	return errors.Join(copyAndSync(f, from), f.Close())
+}
+
+// syncWriter is a file that is being written.
+type syncWriter interface {
+	io.Writer
+	Sync() error
+}
+
+// copyAndSync copies until EOF, and syncs after every syncBytes and at the end.
+func copyAndSync(to syncWriter, from io.Reader) error {
+	for {
+		n, err := io.Copy(to, io.LimitReader(from, syncBytes))
+		if err != nil {
+			return err
+		}
+		err = to.Sync()
+		if err != nil || n < syncBytes {
+			return err
+		}
+	}
 }
 
 // countingReader counts the bytes that are read.

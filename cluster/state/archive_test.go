@@ -3,11 +3,14 @@ package state
 import (
 	"archive/tar"
 	"bytes"
+	"errors"
 	"fmt"
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 	"testing"
+	"testing/iotest"
 )
 
 func folderOf(t testing.TB, files map[string][]byte) string {
@@ -128,4 +131,37 @@ func FuzzUnpack(f *testing.F) {
 			t.Fatalf("%d bytes of %d, %v", total, len(data), werr)
 		}
 	})
+}
+
+// syncRecorder records its size at each sync, which returns err.
+type syncRecorder struct {
+	bytes.Buffer
+	synced []int
+	err    error
+}
+
+func (r *syncRecorder) Sync() error {
+	r.synced = append(r.synced, r.Len())
+	return r.err
+}
+
+func TestLargeFilesAreSyncedInSteps(t *testing.T) {
+	const size = 2*syncBytes + 1
+	content := bytes.Repeat([]byte("abc"), size)[:size]
+	var file syncRecorder
+	err := copyAndSync(&file, bytes.NewReader(content))
+	if err != nil || !bytes.Equal(file.Bytes(), content) {
+		t.Fatalf("copied %d of %d bytes: %v", file.Len(), size, err)
+	}
+	if want := []int{syncBytes, 2 * syncBytes, size}; !slices.Equal(file.synced, want) {
+		t.Errorf("synced at %v, want %v", file.synced, want)
+	}
+
+	failure := errors.New("input/output error")
+	if err := copyAndSync(&syncRecorder{err: failure}, bytes.NewReader(content)); !errors.Is(err, failure) {
+		t.Errorf("a failed sync returned %v", err)
+	}
+	if err := copyAndSync(&syncRecorder{}, iotest.ErrReader(failure)); !errors.Is(err, failure) {
+		t.Errorf("a failed read returned %v", err)
+	}
 }
