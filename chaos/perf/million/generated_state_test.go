@@ -103,8 +103,8 @@ func serving(t *testing.T, n *harness.Node) {
 	}
 }
 
-// idleMemory logs a node's memory use after the load. Go collects an idle process's garbage only every two minutes, so
-// this forces collections instead of waiting.
+// idleMemory logs a node's memory use after the load. The node first indexes the audit records of the load, and then
+// returns unused memory within 20 s.
 func idleMemory(t *testing.T, n *harness.Node) {
 	t.Helper()
 	tell := func(when string) {
@@ -114,11 +114,6 @@ func idleMemory(t *testing.T, n *harness.Node) {
 		t.Logf("idle, %s: %d MiB resident, %d MiB without the mapped program", when, all/harness.MiB, own/harness.MiB)
 	}
 	tell("right after the load")
-	for range 3 {
-		harness.Sleep(t.Context(), 2*time.Second)
-		_, err := harness.HTTPGet("http://"+n.DebugAddr+"/debug/pprof/heap?gc=1", 10*time.Second)
-		harness.Must(t, err)
-	}
-	harness.Sleep(t.Context(), 4*time.Second)
-	tell("after three collections")
+	harness.Sleep(t.Context(), time.Minute)
+	tell("a minute later")
 }

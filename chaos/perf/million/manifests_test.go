@@ -160,7 +160,7 @@ func logLines(t testing.TB, n *harness.Node, message string) (lines []string) {
 func measureJoin(t *testing.T, d *harness.Cluster) {
 	t.Helper()
 	leader := d.Leader(20 * time.Second)
-	calm := loadgen.WithProbe(t, leader, "calm", func(*loadgen.Probe) { harness.Sleep(t.Context(), 4*time.Second) })
+	calm := loadgen.WithProbe(t, leader, "calm", func(*loadgen.Probe) { harness.Sleep(t.Context(), 12*time.Second) })
 	t.Logf("the leader's writes before the join: %v", calm)
 	busy := loadgen.WithProbe(t, leader, "joining", func(*loadgen.Probe) {
 		began := time.Now()
