@@ -1,6 +1,7 @@
 package upgrade
 
 import (
+	"encoding/json"
 	"fmt"
 	"net/http"
 	"path/filepath"
@@ -106,10 +107,33 @@ func TestNodesAgreeOnAnOptionThatAnOldNodeStores(t *testing.T) {
 	})
 }
 
+// waitSeesUpgrade waits until n lists a member that supports a command version above version. An upgraded node can be ready
+// before it has registered its versions.
+func waitSeesUpgrade(t *testing.T, n *harness.Node, version int) {
+	t.Helper()
+	harness.Eventually(t, time.Minute, n.Name+" to list an upgraded member", func() error {
+		header := http.Header{"Content-Type": {"application/json"}}
+		const method = "/pontoon.admin.v1.MemberService/ListMembers"
+		res, err := asAnn(n).Expect(t.Context(), http.StatusOK, http.MethodPost, method, header, []byte("{}"))
+		if err != nil {
+			return err
+		}
+		var list struct{ Members []struct{ MaxVersion int } }
+		harness.Must(t, json.Unmarshal(res.Body, &list))
+		for _, m := range list.Members {
+			if m.MaxVersion > version {
+				return nil
+			}
+		}
+		return fmt.Errorf("got %s", res.Body)
+	})
+}
+
 func TestFinalizeFailsAlikeOnEveryNodeAndUnderEveryLeader(t *testing.T) {
 	withRelease(t, release10, harness.Options{}, func(c *harness.Cluster) {
 		old, upgraded := c.Nodes[0], c.Nodes[2]
 		restartWith(c, upgraded, "")
+		waitSeesUpgrade(t, old, 10)
 		for _, leader := range []*harness.Node{old, upgraded} {
 			makeLeader(&harness.Upgrade{T: t, Cluster: c}, leader)
 			harness.Eventually(t, time.Minute, "the API names an old node", func() error {
