@@ -82,7 +82,10 @@ func viewAsCaller(ctx context.Context, ledger meta.Ledger, repository string, fn
 
 func (v callerView) authorize(verb policy.Verb, repository string) error {
 	err := v.Access().Judge(v.id, policy.Access{Repository: repository, Verb: verb})
-	if err != nil && repoPattern(repository).name() != "" && v.rights.Allows(verb, repository+"/**") {
+	if err == nil || v.rights.Allows(verb, repository) { // the hint does not apply to a denial by the new name of an alias
+		return err
+	}
+	if repoPattern(repository).name() != "" && v.rights.Allows(verb, repository+"/**") {
 		return fmt.Errorf("%w; that is a single repository, and your permission is on the repositories below it, '%s/**'", err, repository)
 	}
 	return err

@@ -92,6 +92,17 @@ func (s verdictService) SetRevocation(ctx context.Context, req *adminv1.SetRevoc
 	return out, s.proposeException(ctx, c, row.GetRepositories(), image, &row.Id, func(callerView) { out.Revocation = revocationOf(row) })
 }
 
+// checkRevocable rejects an alias, because pulls by an alias follow the revocations of the new name.
+func (v callerView) checkRevocable(repository string) error {
+	current := v.Access().Resolve(repository)
+	if current == repository {
+		return nil
+	}
+	return meta.Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_NAME,
+		"%s was renamed, so a revocation under that name would have no effect: revoke under %s",
+		repository, cmp.Or(v.ifPullable(current), "the new name, or ask an admin"))
+}
+
 // proposeException proposes an exemption or revocation for a pattern. If image is set, it first resolves the image and
 // stores its digest in the command through digest. It calls respond once the command is complete.
 func (s verdictService) proposeException(
@@ -107,9 +118,15 @@ func (s verdictService) proposeException(
 		if in.name() != "" && !ends { // a project name without /** would silently have no effect
 			err = in.checkNotProject(v.View)
 		}
+		if c.GetSetRevocation() != nil && !ends && err == nil {
+			err = v.checkRevocable(pattern)
+		}
 		if image != "" && err == nil {
 			var d meta.Digest
-			d, err = v.resolve(pattern, image)
+			d, err = meta.ParseDigest(image) // a digest needs no pull permission, which the admin of an alias may lack
+			if err != nil {
+				d, err = v.resolve(pattern, image)
+			}
 			*digest = d.Bytes()
 		}
 		if err == nil { // keep a rejected command out of the log
