@@ -159,7 +159,7 @@ func push(s *Site, p *Prediction, op Op) {
 			s.checkLayer(p, op.Repo, layer, Complete, NotFound)
 		}
 	} else {
-		p.Attempt = func() { s.offerLayers(op.Repo, Images[op.Image].Layers) }
+		p.Attempt = func() { s.offerLayers(s.resolve(op.Repo), Images[op.Image].Layers) } // a HEAD by an alias renews gc.grace
 	}
 	p.Commit = func(Result) { s.write(w) }
 }

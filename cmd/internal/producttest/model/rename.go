@@ -70,6 +70,17 @@ func (s *Site) resolve(name string) string {
 	return name
 }
 
+// liftLimit lets a token that is limited to a name reach the repository behind that name, until restore is called.
+func (s *Site) liftLimit(user, name string) (restore func()) {
+	secret := s.Secrets[user]
+	if secret == nil || secret.Role == "" || !match(secret.Repos, name) {
+		return func() {}
+	}
+	limit := secret.Repos
+	secret.Repos = s.resolve(name)
+	return func() { secret.Repos = limit }
+}
+
 func (s *Site) aliasesOf(repo string) []string {
 	return filter(keys(s.Aliases), func(alias string) bool { return s.Aliases[alias] == repo })
 }
@@ -98,10 +109,11 @@ func interceptForAlias(s *Site, p *Prediction, op Op) bool {
 	}
 	switch op.Kind {
 	case "pull", "list-tags", "referrers", "get-layer", "pin", "unpin":
+		defer s.liftLimit(op.User, op.Repo)()
 		op.Repo = s.resolve(op.Repo)
 		*p = *s.world.predict(op)
 		return true
-	case "upload", "mount", "repair-layer", "delete-tag", "delete-manifest", "delete-repo", "restore-repo":
+	case "upload", "mount", "repair-layer", "delete-tag", "delete-manifest", "delete-repo", "restore-repo", "revoke":
 		s.checkNotAlias(p, op.Repo)
 	}
 	return false

@@ -151,7 +151,8 @@ func restoreRepo(s *Site, p *Prediction, op Op) {
 		return
 	}
 	s.restoreValues(p, op, from, values)
-	if !exists && !s.frozen(op.Repo) && !s.isCache(op.Repo) && slices.ContainsFunc(values, func(f Former) bool { return f.Held }) {
+	nameFree := !exists && s.Aliases[op.Repo] == ""
+	if nameFree && !s.frozen(op.Repo) && !s.isCache(op.Repo) && slices.ContainsFunc(values, func(f Former) bool { return f.Held }) {
 		p.Attempt = func() { s.Repos[op.Repo], s.Deleted[op.Repo] = from, deleted[:len(deleted)-1] }
 	}
 }
