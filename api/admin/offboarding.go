@@ -141,6 +141,10 @@ func (o *offboarding) plan() ([]*metav1.Command, error) {
 	}
 	commands := slices.Concat(handOver, revocations, change) // the change is last, because callers may remove themselves
 	final, err := o.suppose(commands...)
+	if meta.KindOf(err) == metav1.Kind_KIND_UNAUTHENTICATED && len(revocations) > 0 {
+		return nil, meta.Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_SECRET,
+			"nothing was changed, because your own login is among those to revoke: log in as another admin")
+	}
 	if err != nil {
 		return nil, err
 	}
