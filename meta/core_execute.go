@@ -81,7 +81,7 @@ func countResult(rows int64, more bool) *metav1.Result {
 
 // Try returns the result that the commands would have if they were next in the log, without changing the state. Each
 // command sees the effects of the earlier ones, and the first rejection is returned. With several commands, quota checks
-// are accurate only if none of them deletes anything.
+// are accurate only if none of them deletes anything. The two-copy rule is not checked, because a proposal waits for the copies.
 func (v *View) Try(commands ...*metav1.Command) (result *metav1.Result, err error) {
 	_, result, err = v.try(commands)
 	return result, err
@@ -90,6 +90,7 @@ func (v *View) Try(commands ...*metav1.Command) (result *metav1.Result, err erro
 // try is like Try, and also returns the transaction that holds the writes.
 func (v *View) try(commands []*metav1.Command) (t *txn, result *metav1.Result, err error) {
 	t = &txn{}
+	t.dryRun = true
 	t.buf = writeBuffer{base: v.snap, writes: map[string]write{}}
 	if draft, ok := v.src.(*writeBuffer); ok {
 		t.buf.earlier = draft.earlier

@@ -37,6 +37,8 @@ type change struct {
 	verdicts *metav1.VerdictPolicy
 	// events counts the events that the log entry has written so far.
 	events uint32
+	// dryRun is true if the command is only tried in a View.
+	dryRun bool
 	commandState
 }
 

@@ -12,9 +12,9 @@ import (
 const maxCopyChecks = 10_000
 
 // checkCopies enforces the two-copy rule: it rejects a manifest if its body, one of its layers, or a layer of the images in an index
-// is in only one region. Pull-through caches are exempt.
+// is in only one region. Pull-through caches and dry runs are exempt.
 func (t *txn) checkCopies(repository string, d Digest) error {
-	if t.regionStores().Required() < 2 || t.writesCached(repository) {
+	if t.dryRun || t.regionStores().Required() < 2 || t.writesCached(repository) {
 		return nil
 	}
 	var uncopied []Digest
