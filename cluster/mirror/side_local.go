@@ -123,6 +123,9 @@ func (s localSide) names(ctx context.Context, repository string, list lister) it
 
 func (s localSide) lookup(ctx context.Context, repository, reference string) (found tagValue, err error) {
 	err = s.read(ctx, repository, func(v *meta.View) error {
+		if !s.row.GetRule().GetPull() && !v.Mirrors().Takes(s.row, repository) { // it has become a cache since the task was queued
+			return nil
+		}
 		if d, ok := asDigest(reference); ok {
 			found.digest = d
 			_, err := v.Manifest(repository, d)
