@@ -111,6 +111,10 @@ func (s *Site) canOnTag(user, verb, repo, tag string) bool {
 	grants := func(role, repos string) bool { return match(repos, repo) && slices.Contains(roles[role], verb) }
 	secret := s.Secrets[user]
 	limited := secret != nil && secret.Role != "" && !grants(secret.Role, secret.Repos)
+	byAlias := s.Aliases[s.requested] == repo && (verb == "pull" || verb == "pin")
+	if limited && byAlias {
+		limited = !match(secret.Repos, s.requested) || !slices.Contains(roles[secret.Role], verb)
+	}
 	if subject == "" {
 		return false
 	}

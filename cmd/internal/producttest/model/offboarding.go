@@ -1,6 +1,9 @@
 package model
 
-import "strings"
+import (
+	"slices"
+	"strings"
+)
 
 // HandOver is promised by admin/offboarding.md.
 const HandOver Invariant = "only an admin takes over a user's objects, and a user's page lists them"
@@ -50,6 +53,9 @@ func offboard(s *Site, p *Prediction, op Op) {
 		p.Refuse(HandOver, Refused)
 	}
 	mirrors, secrets := s.dependents(p, op)
+	if op.N == 1 && slices.Contains(secrets, s.Secrets[op.User]) {
+		p.Tolerate(Refused) // unless the caller's own secret is the last thing to change
+	}
 	change := p.Commit
 	p.Commit = func(r Result) {
 		if len(mirrors)+len(secrets) > 0 {

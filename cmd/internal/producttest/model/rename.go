@@ -1,6 +1,7 @@
 package model
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 	"strings"
@@ -43,6 +44,9 @@ func renamesFeature() Feature {
 			}
 			return ops
 		},
+		SkipProbe: func(s *Site, op Op) bool { // the inventory of the new name must come first
+			return len(s.leftovers[s.Aliases[op.Repo]]) > 0
+		},
 		Intercept: interceptForAlias,
 		CheckWrite: func(s *Site, p *Prediction, w Write) {
 			s.checkNotAlias(p, w.Repo)
@@ -70,15 +74,11 @@ func (s *Site) resolve(name string) string {
 	return name
 }
 
-// liftLimit lets a token that is limited to a name reach the repository behind that name, until restore is called.
-func (s *Site) liftLimit(user, name string) (restore func()) {
-	secret := s.Secrets[user]
-	if secret == nil || secret.Role == "" || !match(secret.Repos, name) {
-		return func() {}
-	}
-	limit := secret.Repos
-	secret.Repos = s.resolve(name)
-	return func() { secret.Repos = limit }
+// requestBy records the name in a request until done is called, because the limit of a token may cover only an alias.
+func (s *Site) requestBy(name string) (done func()) {
+	outer := s.requested
+	s.requested = cmp.Or(outer, name)
+	return func() { s.requested = outer }
 }
 
 func (s *Site) aliasesOf(repo string) []string {
@@ -109,7 +109,7 @@ func interceptForAlias(s *Site, p *Prediction, op Op) bool {
 	}
 	switch op.Kind {
 	case "pull", "list-tags", "referrers", "get-layer", "pin", "unpin":
-		defer s.liftLimit(op.User, op.Repo)()
+		defer s.requestBy(op.Repo)()
 		op.Repo = s.resolve(op.Repo)
 		*p = *s.world.predict(op)
 		return true
@@ -208,6 +208,9 @@ func (s *Site) checkMovedContent(p *Prediction, op Op) {
 				c = unmet
 			}
 			if match(rule.Repos, from) { // an existing violation does not block
+				if c == unmet && s.gainsRevocation(from, to) {
+					p.Tolerate(Refused) // unless a revocation causes it
+				}
 				switch s.evaluate(rule, from, image, keys(r.Manifests)) {
 				case unmet:
 					c = met
@@ -225,6 +228,14 @@ func (s *Site) checkMovedContent(p *Prediction, op Op) {
 	case s.exceedsQuota(writes...):
 		p.Refuse(WithinQuota, Refused)
 	}
+}
+
+// gainsRevocation reports whether a revocation applies only under the new name.
+func (s *Site) gainsRevocation(from, to string) bool {
+	return slices.ContainsFunc(keys(s.Revocations), func(key string) bool {
+		pattern, _, _ := strings.Cut(key, " ")
+		return match(pattern, to) && !match(pattern, from)
+	})
 }
 
 // move applies a rename.

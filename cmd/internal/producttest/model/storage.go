@@ -81,7 +81,7 @@ func (s *Site) checkLayer(p *Prediction, repo, layer string, reason Invariant, o
 }
 
 func getLayer(s *Site, p *Prediction, op Op) {
-	defer s.liftLimit(op.User, op.Repo)()
+	defer s.requestBy(op.Repo)()
 	op.Repo = s.resolve(op.Repo)
 	if s.authorize(p, op.User, "pull", op.Repo) {
 		s.checkLayer(p, op.Repo, op.Name, LayersHidden, NotFound)

@@ -129,6 +129,9 @@ func createUser(s *Site, p *Prediction, op Op) {
 	if s.authorizeCall(p, op.User, "administer", "**") && taken {
 		p.Refuse(NoTakeover, Refused)
 	}
+	if s.Disabled["user:"+op.Name] != "" {
+		p.Refuse(Revocation, Refused)
+	}
 	p.Commit = func(Result) {
 		a := &Account{Link: op.From, LinkUntil: s.expiry(op)}
 		if former := s.Accounts[op.Name]; former != nil {

@@ -47,6 +47,7 @@ type Site struct {
 
 	world     *World
 	index     int
+	requested string                   // the name in the request that is being predicted, if it may be an alias
 	graces    map[string]grace         // by "REPOSITORY LAYER"
 	plans     map[string]*plan         // by project
 	runs      map[string]time.Duration // the last retention run that deleted in each repository
