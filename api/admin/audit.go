@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"connectrpc.com/connect"
-	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
@@ -33,9 +32,6 @@ type ProjectHistory interface {
 	HadRepositories(ctx context.Context, project string, since time.Time) (bool, error)
 }
 
-// auditKeepAlive is the time without messages after which SearchAudit passes on an empty message.
-const auditKeepAlive = 2 * time.Second
-
 // auditService implements AuditService.
 type auditService struct {
 	ledger meta.Ledger
@@ -62,9 +58,11 @@ func (a auditService) searchAsCaller(
 	if id, _ := identityOf(ctx); id.Subject == "" {
 		return a.log.Search(ctx, q, send)
 	}
+	var seesAll bool
 	restrict := func(out *adminv1.SearchAuditResponse) error {
 		return viewAsCaller(ctx, a.ledger, q.GetRepository(), func(v callerView) (err error) {
-			if v.rights.Allows(policy.Review, policy.Everything) {
+			seesAll = v.rights.Allows(policy.Review, policy.Everything)
+			if seesAll {
 				return nil
 			}
 			if q.GetAction() == "login" { // an empty result would suggest that there were no logins
@@ -83,18 +81,20 @@ func (a auditService) searchAsCaller(
 	if err := restrict(&adminv1.SearchAuditResponse{}); err != nil {
 		return err
 	}
-	var sent time.Time
-	return a.log.Search(ctx, q, func(out *adminv1.SearchAuditResponse) error {
+	batcher := &auditBatcher{send: send, sent: time.Now()}
+	err := a.log.Search(ctx, q, func(out *adminv1.SearchAuditResponse) error {
 		if err := restrict(out); err != nil {
 			return err
 		}
-		// The number of empty messages would reveal whether a hidden record matches the filters.
-		if proto.Size(out) == 0 && time.Since(sent) < auditKeepAlive {
-			return nil
+		if seesAll {
+			return batcher.flush(out)
 		}
-		sent = time.Now()
-		return send(out)
+		return batcher.add(out)
 	})
+	if err != nil || len(batcher.held) == 0 {
+		return err
+	}
+	return batcher.flush(&adminv1.SearchAuditResponse{})
 }
 
 // VerifyAudit implements AuditService.

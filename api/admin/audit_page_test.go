@@ -1,7 +1,6 @@
 package admin
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"testing"
@@ -58,28 +57,4 @@ func TestAuditPagesCountOnlyVisibleRecords(t *testing.T) {
 	for _, token := range []string{"x", "1", "1-2x", "1--2", "99999999999999999999-0"} {
 		f.want("clerk", "SearchAudit", fmt.Sprintf("{'pageToken':'%s'}", token), "invalid_argument", "page_token")
 	}
-}
-
-// eagerAuditLog sends a match in its own message, as a search from the newest record does before it reads another file.
-type eagerAuditLog struct{ fakeAuditLog }
-
-func (*eagerAuditLog) Search(_ context.Context, q *adminv1.SearchAuditRequest, send func(*adminv1.SearchAuditResponse) error) error {
-	err := send(&adminv1.SearchAuditResponse{})
-	if err == nil && q.GetTag() == "secret" {
-		err = send(&adminv1.SearchAuditResponse{Records: []*auditv1.Record{{Repository: "hidden/app", Tags: []string{"secret"}}}})
-	}
-	return cmp.Or(err, send(&adminv1.SearchAuditResponse{}))
-}
-
-func TestEmptyAuditMessagesDoNotRevealHiddenMatches(t *testing.T) {
-	f := newAccessFixture(t)
-	f.serve(func(c *Config) { c.Audit = &eagerAuditLog{} })
-	f.want("auditor", "SearchAudit", "{'tag':'secret','newestFirst':true}", "hidden/app")
-	synctest.Test(t, func(t *testing.T) {
-		hidden := f.call("clerk", "SearchAudit", "{'tag':'secret','newestFirst':true}")
-		absent := f.call("clerk", "SearchAudit", "{'tag':'absent','newestFirst':true}")
-		if hidden != absent {
-			t.Errorf("got %q for a hidden tag, and %q for an absent tag", hidden, absent)
-		}
-	})
 }

@@ -24,6 +24,8 @@
 //   - AUDIT-8: A search by user, project, action or outcome skips the segments whose index excludes it. Indexes are separate
 //     files, and a missing or damaged index does not change a result.
 //   - AUDIT-9: HadRepositories, which logins and the creation of projects call, reads no segment.
+//   - AUDIT-10: The progress that a search reports does not depend on whether a record contains the tag, digest, address, subject
+//     or credential of the filter. It does depend on which segments the indexes exclude.
 //
 // # Non-guarantees
 //

@@ -2,6 +2,7 @@ package audit
 
 import (
 	"bytes"
+	"cmp"
 	"net/netip"
 	"slices"
 	"strings"
@@ -91,6 +92,12 @@ func withoutKind(user string) string { return user[strings.IndexByte(user, ':')+
 func (f *filter) hasAction(action string) bool {
 	noun, verb, _ := strings.Cut(action, ".")
 	return slices.Contains([]string{"", action, noun, verb}, f.GetAction())
+}
+
+// hasFreeText reports whether the filter has text that a project's auditor can choose freely, and could use to probe other records.
+func (f *filter) hasFreeText() bool {
+	_, belowProject, _ := strings.Cut(strings.TrimSuffix(f.GetRepository(), "/**"), "/")
+	return cmp.Or(belowProject, f.GetUser(), f.GetTag(), f.GetDigest(), f.GetIp(), f.GetSubject(), f.GetCredential()) != ""
 }
 
 // mayMatchSegment reports whether a segment may contain a matching record.

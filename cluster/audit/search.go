@@ -20,7 +20,8 @@ import (
 // balancers do not close the connection as idle.
 const maxRecordsPerMessage, sendInterval = 500, 2 * time.Second
 
-// resultDelay is the time after which found records are sent before another file is read.
+// resultDelay is the time after which a message is sent before another file is read. The message may be empty, so that its time
+// does not depend on records that the caller may not see.
 const resultDelay = 100 * time.Millisecond
 
 // Search runs Reading.Search on the audit logs of all nodes.
@@ -116,7 +117,7 @@ type scan struct {
 func (s *scan) records(ctx context.Context, from *source, stream string) iter.Seq[*Record] {
 	return func(yield func(*Record) bool) {
 		for _, p := range s.partsToRead(from, stream) {
-			if len(s.found) > 0 && time.Since(s.sent) >= resultDelay {
+			if time.Since(s.sent) >= resultDelay {
 				s.sendNow(ctx)
 			}
 			if !s.keepAlive(ctx) {

@@ -14,9 +14,9 @@ import (
 )
 
 const (
-	// The work of a search is measured in scanned lines. Fetching a file and decoding a line count as several. Progress is
-	// reported after workPerReport, which is about two full segments.
-	workPerFile, workPerRecord, workPerReport = 500, 8, 16_000
+	// The work of a search is measured in scanned lines. Fetching a file counts as several. Progress is reported after
+	// workPerReport, which is about one full segment.
+	workPerFile, workPerReport = 500, 8000
 	// maxWorkPerReport limits the delay of a report. It is about a full segment for each stream of three nodes.
 	maxWorkPerReport = 100_000
 	// prefetchWork limits the small segments that are fetched together before they are needed, to save round trips.
@@ -73,9 +73,7 @@ type reverseScan struct {
 	// reported is where the search began or last reported its progress, and work is the work since then.
 	reported time.Time
 	work     int
-	// visited is the time of the last line that was passed.
-	visited time.Time
-	seen    changeCopies
+	seen     changeCopies
 	// messageRecords is the size of the next message.
 	messageRecords int
 }
@@ -95,7 +93,6 @@ func (s *scan) newestFirst(ctx context.Context) {
 	}
 	slices.SortFunc(r.unread, func(a, b *segmentCursor) int { return b.To.Compare(a.To) })
 	r.reported = slices.MinFunc([]time.Time{s.filter.until, r.unread[0].To}, time.Time.Compare)
-	r.visited = r.reported
 	for len(r.unread) > 0 && r.isNeededFirst(r.unread[0]) && s.keepAlive(ctx) {
 		r.readSegments(ctx)
 	}
@@ -114,7 +111,7 @@ func (r *reverseScan) step(ctx context.Context) {
 		newest = slices.MaxFunc(r.active, (*segmentCursor).compare)
 	}
 	if newest == nil || (len(r.unread) > 0 && r.unread[0].To.After(newest.next())) {
-		r.reportProgress(ctx, r.unread[0].To)
+		r.reportProgress(ctx)
 		if len(r.found) > 0 { // the receiver may need no more
 			r.sendNow(ctx)
 		}
@@ -123,13 +120,11 @@ func (r *reverseScan) step(ctx context.Context) {
 		}
 		return
 	}
-	r.reportProgress(ctx, newest.next().Truncate(time.Second).Add(time.Second))
 	if newest.head != nil {
 		r.emit(ctx, newest)
 	} else if r.decodeHead(newest) {
 		return
 	}
-	r.visited = newest.next()
 	newest.head, newest.lines = nil, newest.lines[:len(newest.lines)-1]
 	if len(newest.lines) == 0 {
 		newest.lines = nil
@@ -139,7 +134,6 @@ func (r *reverseScan) step(ctx context.Context) {
 
 // decodeHead sets the cursor's head if its next line matches, and reports whether it does.
 func (r *reverseScan) decodeHead(c *segmentCursor) bool {
-	r.work += workPerRecord
 	record := decode(c.lines[len(c.lines)-1].text)
 	if record == nil {
 		r.reportUnreadable(c.from, *c.part, errEdited)
@@ -160,10 +154,12 @@ func (r *reverseScan) emit(ctx context.Context, c *segmentCursor) {
 	}
 }
 
-// reportProgress tells the receiver that all remaining records precede a time, if a report is due and no sent record does.
-func (r *reverseScan) reportProgress(ctx context.Context, since time.Time) {
+// reportProgress tells the receiver that all remaining records precede the end of the next unread segment, if a report is due.
+// Reports must not depend on whether a line contains a filter's text, because the receiver may not be allowed to see that line.
+func (r *reverseScan) reportProgress(ctx context.Context) {
+	since := r.unread[0].To
 	isProgress := since.Before(r.reported) && since.After(r.filter.since)
-	if r.work >= workPerReport && isProgress && !since.After(r.visited) && !r.isAboutToFind() {
+	if r.work >= workPerReport && isProgress && !r.isAboutToFind() {
 		r.reported, r.work, r.searchedSince = since, 0, timestamppb.New(since)
 		r.sendNow(ctx)
 	}
@@ -172,8 +168,10 @@ func (r *reverseScan) reportProgress(ctx context.Context, since time.Time) {
 // isAboutToFind reports whether the files that were read can probably complete the first message. A report of progress would let the
 // receiver end its page just before.
 func (r *reverseScan) isAboutToFind() bool {
-	return r.messageRecords == firstMessageRecords && r.work < maxWorkPerReport &&
-		slices.ContainsFunc(r.active, func(c *segmentCursor) bool { return len(c.lines) >= firstMessageRecords })
+	if r.filter.hasFreeText() || r.messageRecords != firstMessageRecords || r.work >= maxWorkPerReport {
+		return false
+	}
+	return slices.ContainsFunc(r.active, func(c *segmentCursor) bool { return len(c.lines) >= firstMessageRecords })
 }
 
 // readSegments reads the next unread segment, together with following ones that are small or needed anyway.

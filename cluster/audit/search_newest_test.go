@@ -117,6 +117,44 @@ func TestProgressIsNotReportedJustBeforeTheFirstResults(t *testing.T) {
 	})
 }
 
+// AUDIT-10: the admin API removes records that the caller may not see, but passes the progress on.
+func TestProgressDoesNotRevealWhetherARecordMatches(t *testing.T) {
+	withFixture(t, func(f *fixture) {
+		trail := f.open("solo")
+		for file := range 80 {
+			f.seal(trail, firstMessageRecords+1, func(i int) *Record {
+				r := pull("")
+				if file == 27 && i == 4 {
+					r.Repository, r.Tags, r.Ip = "hidden/merger", []string{"secret"}, "192.0.2.77"
+				}
+				if file == 78 && i < firstMessageRecords {
+					r.Repository, r.Tags = "beta/popular", []string{"frequent"}
+					r.Timestamp = timestamppb.New(time.Now().Add(-time.Hour))
+				}
+				return r
+			})
+		}
+		progress := func(q *query) (times []int64) {
+			q.NewestFirst = true
+			check(trail.Search(f.Context(), q, func(res *adminv1.SearchAuditResponse) error {
+				if since := res.GetSearchedSince(); since != nil {
+					times = append(times, since.GetSeconds())
+				}
+				return nil
+			}))
+			return times
+		}
+		absent := progress(&query{Tag: "absent"})
+		for _, q := range []*query{
+			{Tag: "sec*"}, {Ip: "192.0.2.77"}, {Subject: "hidden/me"}, {Tag: "freq*"}, {Subject: "beta/pop"}, {Repository: "a/pop"},
+		} {
+			if got := progress(q); len(got) == 0 || !slices.Equal(got, absent) {
+				t.Errorf("%v reports the progress %v, and an absent tag %v", q, got, absent)
+			}
+		}
+	})
+}
+
 func TestFilesBeforeTheRangeAreListedAsOne(t *testing.T) {
 	withFixture(t, func(f *fixture) {
 		reader, writer := f.open("solo"), f.open("two")
