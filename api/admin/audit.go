@@ -2,9 +2,11 @@ package admin
 
 import (
 	"context"
+	"strings"
 	"time"
 
 	"connectrpc.com/connect"
+	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
@@ -59,6 +61,7 @@ func (a auditService) searchAsCaller(
 		return a.log.Search(ctx, q, send)
 	}
 	var seesAll bool
+	var projectStart int64
 	restrict := func(out *adminv1.SearchAuditResponse) error {
 		return viewAsCaller(ctx, a.ledger, q.GetRepository(), func(v callerView) (err error) {
 			seesAll = v.rights.Allows(policy.Review, policy.Everything)
@@ -67,6 +70,9 @@ func (a auditService) searchAsCaller(
 			}
 			if q.GetAction() == "login" { // an empty result would suggest that there were no logins
 				return v.authorize(policy.Review, policy.Everything)
+			}
+			if project, _, nested := strings.Cut(q.GetRepository(), "/"); nested {
+				projectStart = v.Access().ProjectStart(project)
 			}
 			for _, field := range []*[]string{&out.Missing, &out.Losses} {
 				if len(*field) > 0 {
@@ -82,7 +88,7 @@ func (a auditService) searchAsCaller(
 		return err
 	}
 	batcher := &auditBatcher{send: send, sent: time.Now()}
-	err := a.log.Search(ctx, q, func(out *adminv1.SearchAuditResponse) error {
+	err := a.log.Search(ctx, notBefore(q, projectStart), func(out *adminv1.SearchAuditResponse) error {
 		if err := restrict(out); err != nil {
 			return err
 		}
@@ -95,6 +101,19 @@ func (a auditService) searchAsCaller(
 		return err
 	}
 	return batcher.flush(&adminv1.SearchAuditResponse{})
+}
+
+// notBefore returns a search that skips the time before a project's start, whose records the project's auditors cannot see.
+// It changes no range that ends earlier, because an empty range is invalid.
+func notBefore(q *adminv1.SearchAuditRequest, projectStart int64) *adminv1.SearchAuditRequest {
+	start := time.Unix(0, projectStart)
+	endsEarlier := q.GetUntil() != nil && !q.GetUntil().AsTime().After(start)
+	if projectStart == 0 || endsEarlier || !q.GetSince().AsTime().Before(start) {
+		return q
+	}
+	q = proto.CloneOf(q)
+	q.Since = timestamppb.New(start)
+	return q
 }
 
 // VerifyAudit implements AuditService.

@@ -16,13 +16,16 @@ import (
 type fakeAuditLog struct {
 	lines   []string
 	between func()
+	// searched is the request of the last search.
+	searched *adminv1.SearchAuditRequest
 }
 
 func (l *fakeAuditLog) Record(r *auditv1.Record) {
 	l.lines = append(l.lines, fmt.Sprintf("%s %s %s %s%v %s", r.GetUser(), r.GetAction(), r.GetOutcome(), r.GetRepository(), r.GetTags(), r.GetRule()))
 }
 
-func (l *fakeAuditLog) Search(_ context.Context, _ *adminv1.SearchAuditRequest, send func(*adminv1.SearchAuditResponse) error) error {
+func (l *fakeAuditLog) Search(_ context.Context, q *adminv1.SearchAuditRequest, send func(*adminv1.SearchAuditResponse) error) error {
+	l.searched = q
 	first := []*auditv1.Record{{Repository: "pay/api"}, {Repository: "hidden/app"}, {Action: "login"}}
 	if err := send(&adminv1.SearchAuditResponse{Records: first, Missing: []string{"node3"}}); err != nil {
 		return err
@@ -44,6 +47,26 @@ func TestSearchAuditIsAuthorizedForEachMessage(t *testing.T) {
 	f.want("clerk", "SearchAudit", "{'action':'login'}", "permission_denied")
 	f.auditLog.between = func() { f.want("root", "DisableSubject", "{'subject':'user:clerk'}") }
 	f.want("clerk", "SearchAudit", "", "unauthenticated", "pay/api", "!pay/later")
+}
+
+func TestAProjectsAuditorDoesNotSearchBeforeItsStart(t *testing.T) {
+	f := newAccessFixture(t)
+	f.want("socket", "CreateProject", "{'project':'team'}")
+	f.want("socket", "SetProjectMember", "{'project':'team','subject':'user:dev','role':'admin'}")
+	for _, c := range []struct {
+		user, fields string
+		isLimited    bool
+	}{
+		{"dev", "", true},
+		{"dev", ",'since':'1970-01-01T00:00:01Z'", true},
+		{"dev", ",'until':'1970-01-01T00:00:01Z'", false},
+		{"auditor", "", false},
+	} {
+		f.want(c.user, "SearchAudit", "{'repository':'team/**'"+c.fields+"}")
+		if since := f.auditLog.searched.GetSince(); (since.GetSeconds() > 1) != c.isLimited {
+			t.Errorf("%+v: the search starts at %v", c, since)
+		}
+	}
 }
 
 func TestCallsWithoutAnEventAreRecorded(t *testing.T) {
