@@ -10,6 +10,7 @@ import (
 
 	"github.com/pontoon-registry/pontoon/cluster/journal"
 	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/field"
 	"github.com/pontoon-registry/pontoon/meta/policy"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
@@ -29,8 +30,8 @@ type filter struct {
 // newFilter rejects a request that cannot match any record, because an empty result would be misleading.
 func newFilter(q *adminv1.SearchAuditRequest, adminActions []string) (*filter, error) {
 	actions := ActionsWith(adminActions)
-	invalid := func(format string, args ...any) (*filter, error) {
-		return nil, meta.Refuse(metav1.Kind_KIND_INVALID, metav1.Noun_NOUN_UNSPECIFIED, format, args...)
+	invalid := func(name, format string, args ...any) (*filter, error) {
+		return nil, meta.Refuse(metav1.Kind_KIND_INVALID, metav1.Noun_NOUN_UNSPECIFIED, "%w", field.Errorf(name, format, args...))
 	}
 	f := &filter{SearchAuditRequest: q, terms: termsOf(q), until: time.Date(9999, 1, 1, 0, 0, 0, 0, time.UTC)}
 	if q.GetSince() != nil {
@@ -45,22 +46,22 @@ func newFilter(q *adminv1.SearchAuditRequest, adminActions []string) (*filter, e
 	}
 	switch patternErr := policy.CheckPattern(q.GetRepository()); {
 	case q.GetRepository() != "" && patternErr != nil:
-		return invalid("repository: %v", patternErr)
+		return invalid("repository", "%v", patternErr)
 	case strings.ContainsAny(q.GetTag(), ":/@ "):
-		return invalid("tag: got %.200q, expected a tag without its repository, or a pattern with *", q.GetTag())
+		return invalid("tag", "got %.200q, expected a tag without its repository, or a pattern with *", q.GetTag())
 	case !slices.ContainsFunc(actions, f.hasAction):
-		return invalid("action: got %.50q, expected one of these, or the part before or after the dot: %s",
+		return invalid("action", "got %.50q, expected one of these, or the part before or after the dot: %s",
 			q.GetAction(), strings.Join(actions, ", "))
 	case !slices.Contains([]string{"", accepted, refused, failed}, q.GetOutcome()):
-		return invalid("outcome: got %.50q, expected accepted, refused (denied) or failed", q.GetOutcome())
+		return invalid("outcome", "got %.50q, expected accepted, refused (denied) or failed", q.GetOutcome())
 	case strings.Contains(q.GetUser(), "*"), !slices.Contains(userKinds, strings.TrimSuffix(q.GetUser(), withoutKind(q.GetUser()))):
-		return invalid("actor: got %.200q, expected the name of one user or robot, such as ann or robot:ci", q.GetUser())
+		return invalid("user", "got %.200q, expected the name of one user or robot, such as ann or robot:ci", q.GetUser())
 	case strings.Trim(withoutKind(q.GetDigest()), "0123456789abcdef") != "":
-		return invalid("digest: got %.200q, expected a digest prefix, with or without sha256:", q.GetDigest())
+		return invalid("digest", "got %.200q, expected a digest prefix, with or without sha256:", q.GetDigest())
 	case q.GetIp() != "" && !f.network.IsValid():
-		return invalid("ip: got %.50q, expected an address, or a range such as 10.1.0.0/16", q.GetIp())
+		return invalid("ip", "got %.50q, expected an address, or a range such as 10.1.0.0/16", q.GetIp())
 	case !f.since.Before(f.until):
-		return invalid("since: expected a time before until")
+		return invalid("since", "expected a time before until")
 	}
 	words := []string{
 		withoutKind(q.GetUser()),

@@ -236,6 +236,6 @@ func fromStatusError(err error) error {
 	case codes.Unknown:
 		return errors.New(s.Message())
 	default:
-		return fmt.Errorf("%w (%s)", errUnresponsive, s.Message())
+		return fmt.Errorf("the node %w (%s)", errUnresponsive, s.Message())
 	}
 }

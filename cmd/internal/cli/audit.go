@@ -79,7 +79,7 @@ func newAudit(a *app) *cobra.Command {
 				return out.Flush()
 			})
 			if err == nil && shown == 0 && !a.wantsJSON() {
-				fmt.Fprintln(cmd.ErrOrStderr(), "no record matches")
+				fmt.Fprintln(cmd.ErrOrStderr(), noAuditRecords(q.GetRepository()))
 			}
 			if err == nil && nextPage != "" {
 				fmt.Fprintf(cmd.ErrOrStderr(), "for older records, repeat the command with --page-token %s\n", nextPage)
@@ -111,6 +111,14 @@ func newAudit(a *app) *cobra.Command {
 	a.addIdentityFlag(cmd)
 	cmd.AddCommand(newAuditVerify(a), newAuditRetention(a))
 	return cmd
+}
+
+// noAuditRecords describes an empty result. A repository filter without a slash was probably meant as a project.
+func noAuditRecords(repository string) string {
+	if repository == "" || strings.ContainsAny(repository, "/*") {
+		return "no record matches"
+	}
+	return fmt.Sprintf("no record matches; for a project, use --repository '%s/**'", repository)
 }
 
 // auditRowFormat has fixed column widths, because records are printed as they arrive.

@@ -29,6 +29,7 @@ var flagsOfField = map[string][]string{
 	"stale":               {"max-stale"},
 	"subject":             {"as user:NAME"},
 	"tags":                {"tag", "tags"},
+	"user":                {"user", "actor"},
 }
 
 // seeFlags returns a suffix for the message of err that names the flags of cmd for the error's fields, or "" if there are none.
