@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"strings"
 	"time"
@@ -90,25 +91,27 @@ func (a auditService) searchAsCaller(
 	batcher := &auditBatcher{send: send, sent: time.Now()}
 	err := a.log.Search(ctx, notBefore(q, projectStart), func(out *adminv1.SearchAuditResponse) error {
 		if err := restrict(out); err != nil {
-			return err
+			return cmp.Or(batcher.finish(), err) // the held records were authorized
 		}
 		if seesAll {
 			return batcher.flush(out)
 		}
 		return batcher.add(out)
 	})
-	if err != nil || len(batcher.held) == 0 {
+	if err != nil {
 		return err
 	}
-	return batcher.flush(&adminv1.SearchAuditResponse{})
+	return batcher.finish()
 }
 
 // notBefore returns a search that skips the time before a project's start, whose records the project's auditors cannot see.
-// It changes no range that ends earlier, because an empty range is invalid.
+// A range that ends earlier keeps its last nanosecond, because an empty range is invalid.
 func notBefore(q *adminv1.SearchAuditRequest, projectStart int64) *adminv1.SearchAuditRequest {
 	start := time.Unix(0, projectStart)
-	endsEarlier := q.GetUntil() != nil && !q.GetUntil().AsTime().After(start)
-	if projectStart == 0 || endsEarlier || !q.GetSince().AsTime().Before(start) {
+	if until := q.GetUntil().AsTime(); q.GetUntil() != nil && !until.After(start) {
+		start = until.Add(-time.Nanosecond)
+	}
+	if projectStart == 0 || !q.GetSince().AsTime().Before(start) {
 		return q
 	}
 	q = proto.CloneOf(q)

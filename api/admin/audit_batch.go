@@ -1,9 +1,10 @@
 package admin
 
 import (
+	"slices"
 	"time"
 
-	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/timestamppb"
 
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 	auditv1 "github.com/pontoon-registry/pontoon/proto/pontoon/audit/v1"
@@ -20,36 +21,57 @@ const (
 // messages would reveal whether a hidden record matches the filters.
 type auditBatcher struct {
 	send func(*adminv1.SearchAuditResponse) error
-	held []*auditv1.Record
 	sent time.Time
+	// The fields below have not been sent yet.
+	records         []*auditv1.Record
+	missing, losses []string
 }
 
-// add sends all full messages. It holds the remaining records, unless a message is due or found has other content.
+// add sends all full messages. It holds the rest, unless a message is due or found reports progress.
 func (b *auditBatcher) add(found *adminv1.SearchAuditResponse) error {
-	b.held = append(b.held, found.GetRecords()...)
-	found.Records = nil
-	for len(b.held) >= auditBatchRecords {
-		full := &adminv1.SearchAuditResponse{Records: b.held[:auditBatchRecords:auditBatchRecords]}
-		b.held = b.held[auditBatchRecords:]
-		b.sent = time.Now()
-		if err := b.send(full); err != nil {
+	b.hold(found)
+	for len(b.records) >= auditBatchRecords {
+		if err := b.sendHeld(auditBatchRecords, nil); err != nil {
 			return err
 		}
 	}
-	delay := auditKeepAlive
-	if len(b.held) > 0 {
-		delay = auditBatchDelay
+	delay := auditBatchDelay
+	if b.isEmpty() {
+		delay = auditKeepAlive
 	}
-	if proto.Size(found) == 0 && time.Since(b.sent) < delay {
+	if found.GetSearchedSince() == nil && time.Since(b.sent) < delay {
 		return nil
 	}
-	return b.flush(found)
+	return b.sendHeld(len(b.records), found.GetSearchedSince())
 }
 
-// flush sends a message, with the held records before its own.
-func (b *auditBatcher) flush(out *adminv1.SearchAuditResponse) error {
-	out.Records = append(b.held, out.GetRecords()...)
-	b.held = nil
+// flush sends everything that is held, and found, in one message.
+func (b *auditBatcher) flush(found *adminv1.SearchAuditResponse) error {
+	b.hold(found)
+	return b.sendHeld(len(b.records), found.GetSearchedSince())
+}
+
+// finish sends what is still held.
+func (b *auditBatcher) finish() error {
+	if b.isEmpty() {
+		return nil
+	}
+	return b.sendHeld(len(b.records), nil)
+}
+
+func (b *auditBatcher) isEmpty() bool { return len(b.records)+len(b.missing)+len(b.losses) == 0 }
+
+func (b *auditBatcher) hold(found *adminv1.SearchAuditResponse) {
+	b.records = append(b.records, found.GetRecords()...)
+	b.missing = slices.Compact(append(b.missing, found.GetMissing()...))
+	b.losses = slices.Compact(append(b.losses, found.GetLosses()...))
+}
+
+// sendHeld sends the first n records. The message has all notices of gaps, because a page may end with it.
+func (b *auditBatcher) sendHeld(n int, searchedSince *timestamppb.Timestamp) error {
+	out := &adminv1.SearchAuditResponse{Records: b.records[:n:n], Missing: b.missing, Losses: b.losses, SearchedSince: searchedSince}
+	b.records = b.records[n:]
+	b.missing, b.losses = nil, nil
 	b.sent = time.Now()
 	return b.send(out)
 }

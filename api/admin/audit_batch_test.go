@@ -15,10 +15,11 @@ import (
 	auditv1 "github.com/pontoon-registry/pontoon/proto/pontoon/audit/v1"
 )
 
-// chunkedAuditLog sends visible records in messages of ten. A hidden record precedes them if the search is for the tag "secret".
+// chunkedAuditLog sends visible records in messages of a fixed size, the first with a loss. A hidden record precedes them if the
+// search is for the tag "secret".
 type chunkedAuditLog struct {
 	fakeAuditLog
-	visible int
+	visible, size int
 }
 
 func (l *chunkedAuditLog) Search(_ context.Context, q *adminv1.SearchAuditRequest, send func(*adminv1.SearchAuditResponse) error) error {
@@ -29,10 +30,15 @@ func (l *chunkedAuditLog) Search(_ context.Context, q *adminv1.SearchAuditReques
 	for i := range l.visible {
 		records = append(records, &auditv1.Record{Repository: "pay/api", Subject: fmt.Sprint(i), Timestamp: &timestamppb.Timestamp{Seconds: 1 << 32}})
 	}
-	for chunk := range slices.Chunk(records, 10) {
-		if err := send(&adminv1.SearchAuditResponse{Records: chunk}); err != nil {
+	var losses []string
+	if l.visible > 0 {
+		losses = []string{"a gap"}
+	}
+	for chunk := range slices.Chunk(records, l.size) {
+		if err := send(&adminv1.SearchAuditResponse{Records: chunk, Losses: losses}); err != nil {
 			return err
 		}
+		losses = nil
 	}
 	return nil
 }
@@ -40,7 +46,7 @@ func (l *chunkedAuditLog) Search(_ context.Context, q *adminv1.SearchAuditReques
 func TestAuditMessagesDoNotRevealHiddenMatches(t *testing.T) {
 	for _, visible := range []int{0, 10, 2*auditBatchRecords + 1} {
 		f := newAccessFixture(t)
-		f.serve(func(c *Config) { c.Audit = &chunkedAuditLog{visible: visible} })
+		f.serve(func(c *Config) { c.Audit = &chunkedAuditLog{visible: visible, size: 10} })
 		f.want("auditor", "SearchAudit", "{'tag':'secret'}", "hidden/app")
 		synctest.Test(t, func(t *testing.T) {
 			hidden := f.call("clerk", "SearchAudit", "{'tag':'secret'}")
@@ -50,6 +56,12 @@ func TestAuditMessagesDoNotRevealHiddenMatches(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestAFullAuditPageReportsLosses(t *testing.T) {
+	f := newAccessFixture(t)
+	f.serve(func(c *Config) { c.Audit = &chunkedAuditLog{visible: auditBatchRecords, size: auditBatchRecords} })
+	f.want("clerk", "SearchAudit", "{'pageSize':2}", "losses", "nextPageToken")
 }
 
 func TestHeldAuditRecordsAreSentAfterADelayOrWithProgress(t *testing.T) {

@@ -59,7 +59,7 @@ func TestAProjectsAuditorDoesNotSearchBeforeItsStart(t *testing.T) {
 	}{
 		{"dev", "", true},
 		{"dev", ",'since':'1970-01-01T00:00:01Z'", true},
-		{"dev", ",'until':'1970-01-01T00:00:01Z'", false},
+		{"dev", ",'until':'1970-01-01T00:00:09Z'", true},
 		{"auditor", "", false},
 	} {
 		f.want(c.user, "SearchAudit", "{'repository':'team/**'"+c.fields+"}")
