@@ -31,6 +31,9 @@ var releasedCommands = []string{
 		note_scrub record_anomalies update_webhook admit_image release_image note_upstream_tag save_mirror_upload update_mirror
 		set_project_policy put_ticket request_scan finish_scan set_description record_upstream change_objects
 		save_layer_checkpoint`,
+	11: `create_join_token redeem_join_token revoke_join_token start_rename continue_rename cancel_rename remove_alias
+		change_region_store note_region_copies create_user import_users update_user delete_user redeem_link change_credentials
+		use_code reseal_users import_credentials put_package_list put_advisories hand_over remove_roles`,
 }
 
 // TestCommandsKeepTheirVersions checks META-7: a node of an older release stops at a command that it does not know.
