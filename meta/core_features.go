@@ -30,7 +30,7 @@ var features = []feature{
 }
 
 // NewestVersion is the newest cluster version that this code supports (META-7).
-const NewestVersion = 11
+const NewestVersion = 12
 
 // Cluster versions (META-7). The behavior of Apply depends on the version in the state, never on the binary. A leader
 // proposes no command that is newer than the cluster version.
@@ -52,6 +52,7 @@ const NewestVersion = 11
 //	10 push times of tags, retention of replaced images, restores into a reused name, except_tags,
 //	   fail-closed policies, attachments by repository, failed LDAP binds
 //	11 local users; revocations outlive their robot; corrections to projects, pull-through caches and duplicate layers
+//	12 changes after release 0.4.0
 const (
 	versionOfStart        = 1
 	versionOfRaises       = 2
@@ -64,4 +65,5 @@ const (
 	versionOfConsole      = 9
 	versionOfSafeguards   = 10
 	versionOfRevocations  = 11
+	versionOfScaling      = 12
 )
