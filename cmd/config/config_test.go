@@ -140,7 +140,7 @@ func TestErrorsIncludeLocationKeyAndRemedy(t *testing.T) {
 			"cluster.join: has 10 addresses, but at most 9 nodes can bootstrap a cluster: set cluster.expect"},
 		"join without shared store": {"version: 0.1\ncluster: {join: [a, b], secretfile: s}\n", nil,
 			"storage: a local directory"},
-		"one to join":         {"version: 0.1\nstorage: {s3: {bucket: x}}\ncluster: {join: [a], secretfile: s}\n", nil, "cluster.expect: is 1, but cluster.join is set"},
+		"one to join":         {"version: 0.1\nstorage: {s3: {bucket: x}}\ncluster: {join: [a], expect: 1, secretfile: s}\n", nil, "cluster.expect: is 1, but cluster.join is set"},
 		"htpasswd without it": {"version: 0.1\nauth: htpasswd\n", nil, "auth.htpasswd.path: is missing"},
 		"two documents":       {"version: 0.1\n---\nversion: 0.1\n", nil, "more than one YAML document"},
 		"no YAML":             {"version: [\n", nil, "p.yml: yaml: line"},

@@ -350,7 +350,8 @@ func clusterKeys(c *Config, h Host) []key {
 		{path: "cluster.join", into: list{&n.Join, hostPortOptional},
 			doc: "Gossip addresses of the nodes to join. The list can include this node. The default port is 7946."},
 		{path: "cluster.expect", into: number{&n.Expect, 0, maxBootstrapNodes}, def: "0",
-			doc: "Number of nodes that bootstrap a new cluster. Default: the number of addresses in cluster.join, or 1 if there are none."},
+			doc: "Number of nodes that bootstrap a new cluster. " +
+				"Default: the number of addresses in cluster.join, but at least 2, or 1 if there are none."},
 		{path: "cluster.secretfile", into: text{&n.SecretFile, nil}, file: missingSecretRemedy,
 			doc: "File with the secret that all nodes share. Create it with `pontoon cluster secret FILE`."},
 		{

@@ -112,3 +112,19 @@ func WriteSecret(path string) error {
 	}
 	return nil
 }
+
+// NeededInDataDir returns the paths inside the data directory that a restore needs: of the layers, the backups and the secret.
+func (c *Config) NeededInDataDir() (paths []string) {
+	candidates := []string{c.Backup.Directory, c.SecretPath()}
+	if c.Storage.Driver == "filesystem" {
+		candidates = append(candidates, c.Storage.Filesystem.RootDirectory)
+	}
+	dir, _ := filepath.Abs(c.Cluster.DataDir) // without a working directory, relative paths become empty, and are returned
+	for _, path := range candidates {
+		absolute, _ := filepath.Abs(path)
+		if path != "" && within(absolute, dir) {
+			paths = append(paths, path)
+		}
+	}
+	return paths
+}

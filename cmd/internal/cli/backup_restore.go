@@ -351,33 +351,3 @@ func writeMissingLayers(w io.Writer, restored *restoredSnapshot) {
 		writeRevertedTags(w, tags)
 	}
 }
-
-func writeStepsAfterRestore(w io.Writer, c *config.Config, restored *restoredSnapshot) {
-	_, _ = fmt.Fprintf(w, "\nWhat to do next:\n"+
-		"  1. Start this node: pontoon serve. `pontoon status` shows when it is ready, and `pontoon repo list` shows its contents.\n"+
-		"  2. Empty the data directories of all other nodes and start them with cluster.join set to this node. They join as new nodes.\n")
-	if restored.ownsStore {
-		_, _ = fmt.Fprintf(w, "  3. The store belongs to the new cluster. Pull some images to check it.\n")
-	} else {
-		command := "pontoon gc take-ownership"
-		if restored.storeOwner != "" {
-			command += " --from " + restored.storeOwner
-		}
-		_, _ = fmt.Fprintf(w, "  3. Nothing is deleted from the store yet. "+
-			"If the old cluster is permanently gone and you restored the right point in time:\n"+
-			"     %s\n"+
-			"     Later, add --delete-epoch %s to delete the old cluster's unused objects. You cannot undo that.\n"+
-			"     Wrong point in time? Stop the nodes, empty their data directories and restore again. Nothing is lost before step 3.\n",
-			command, restored.from.Epoch)
-	}
-	_, _ = fmt.Fprintf(w,
-		"  4. Replication, webhooks, scans, retention and eviction are paused. Unless this is a drill: pontoon cluster resume\n")
-	if len(c.Regions) > 1 {
-		_, _ = fmt.Fprintf(w, "  5. The cluster uses only the store of region %s. "+
-			"The nodes of another region are ready after: pontoon region add NAME\n", c.Cluster.Region)
-	}
-	if c.Cluster.ID != "" && c.Cluster.ID != restored.system.GetClusterId() {
-		_, _ = fmt.Fprintf(w, "\nThe configuration has cluster.id: %s. "+
-			"Change it to %s or remove it on all nodes. Otherwise, they will not start.\n", c.Cluster.ID, restored.system.GetClusterId())
-	}
-}

@@ -124,7 +124,8 @@ func (p *restoredPermissions) write(w io.Writer) {
 	switch {
 	case p.Secrets == 0:
 	case p.Revoked:
-		_, _ = fmt.Fprintf(w, "All secrets are revoked (%d). Create new ones with `pontoon robot rotate` and `pontoon token create`.\n",
+		_, _ = fmt.Fprintf(w, "All secrets are revoked (%d). "+
+			"Create new ones with `pontoon robot rotate NAME` and `pontoon token create --user NAME`.\n",
 			p.Secrets)
 	default:
 		_, _ = fmt.Fprintf(w, "Valid secrets: %d. `pontoon robot list` and `pontoon token list` show them.\n", p.Secrets)
