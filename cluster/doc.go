@@ -13,6 +13,8 @@
 //     leadership.
 //   - CLUSTER-4: A lock provides a fencing token (the log index of the grant) and a context that ends with the lock: one
 //     TTL after the last successful renewal was sent, by the monotonic clock.
+//   - CLUSTER-5: Raft does not start if a reachable peer shows that the data directory is an outdated copy, or that the join
+//     addresses serve another cluster. The decision is durable, and deletes no data.
 //
 // # Non-guarantees
 //
@@ -26,6 +28,7 @@
 //     the whole state. The log exceeds LogBytes by the amount that is written during a compaction.
 //   - A corrupt row that no command reads is not detected, because nodes compare only what commands have written
 //     (META-9).
+//   - A copy of a data directory is not detected while all nodes that know a later state of it are unreachable.
 //   - There is no protection against a malicious peer that holds the cluster secret.
 //
 // DESIGN.md explains the mechanisms and their costs, and defines terms such as incarnation, witness, opened term and

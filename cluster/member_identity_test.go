@@ -11,7 +11,6 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"time"
 
 	"google.golang.org/protobuf/proto"
 
@@ -159,41 +158,14 @@ func TestNodeRepairsItsAddressBookEntry(t *testing.T) {
 
 // TestNewerCopyOfNodeStops starts a copy of a node in isolation and then connects it to the cluster.
 func TestNewerCopyOfNodeStops(t *testing.T) {
-	t.Parallel()
-	simulated(t, func(t testing.TB) {
-		nodes := trio(t)
-		_, followers := leaderOf(t, nodes)
-		original := followers[0]
-		dir := filepath.Join(t.TempDir(), "data")
-		if err := copyLive(dataOf(original), dir); err != nil {
-			t.Fatal(err)
-		}
-		wires := newNetwork(t)
-		cfg, self := original.cfg, "copy"
-		cfg.DataDir, cfg.Dial, cfg.Expect = dir, wires.dialer(&self), 0
-		_, gossip := nodes[0].Addresses()
-		cfg.Join, cfg.GossipListen, cfg.Listen, cfg.Mark = []string{gossip}, "127.0.0.1:0", "127.0.0.1:0", nil
-		cfg.Expect = 3
-		wires.isolate(self)
-		twin, err := tryStart(t, cfg)
-		if err != nil {
-			t.Fatalf("the copy does not start although it is cut off: %v", err)
-		}
-		wires.heal()
-		select {
-		case <-twin.ended:
-		case <-time.After(time.Minute):
-			t.Fatal("the copy runs on")
-		}
-		if twin.err == nil || !strings.Contains(twin.err.Error(), "the data directory was copied") {
-			t.Errorf("it ended with %v", twin.err)
-		}
-		awaitVoters(t, nodes)
-		select {
-		case <-original.ended:
-			t.Errorf("the original ended: %v", original.err)
-		default:
-		}
+	withFleet(t, func(t testing.TB, f fleet) {
+		nodes := f.trio()
+		pushTag(t, nodes[1], "old")
+		f.isolate(3)
+		twin := f.start(3, f.image(nodes[1]))
+		f.heal()
+		f.wantExit(twin, ErrDeparted)
+		f.wantOneRegistry("old", nodes...)
 	})
 }
 

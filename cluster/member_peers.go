@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"slices"
@@ -176,4 +177,13 @@ func (p *peers) checkReturned(ctx context.Context) {
 			p.log.Info("a node returned to its previous address", "id", id, "from", m.To, "to", m.From)
 		}
 	}
+}
+
+// checkMayFollow rejects Raft RPCs to a sole voter. No other node can be its leader, unless this node runs on an old copy of its
+// data directory. It has then committed its own entries, and its term must not depose the real leader.
+func (p *peers) checkMayFollow() error {
+	if isSoleVoter(p.raft.configuration(), p.id) {
+		return errors.New("it is the only voter in its configuration")
+	}
+	return nil
 }

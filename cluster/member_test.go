@@ -157,13 +157,10 @@ func TestLongDeadNodeIsRemovedAndStopsOnReturn(t *testing.T) {
 		awaitMembers(t, nodes, nil)
 		_, gossip := nodes[0].Addresses()
 		cfg.Join = []string{gossip}
-		back := start(t, cfg)
-		<-back.ended
-		if !errors.Is(back.err, ErrDeparted) || !strings.Contains(back.err.Error(), "was removed from the cluster") {
-			t.Errorf("got %v", back.err)
+		if _, err := tryStart(t, cfg); !errors.Is(err, ErrDeparted) || !strings.Contains(err.Error(), "was removed from the cluster") {
+			t.Errorf("got %v", err)
 		}
-		back.halt(t)
-		if _, err := tryStart(t, back.Node.cfg); !errors.Is(err, ErrDeparted) {
+		if err := ExamineDirectory(cfg.DataDir, ""); !errors.Is(err, ErrDeparted) {
 			t.Errorf("started again: %v", err)
 		}
 		awaitMembers(t, nodes, nil)

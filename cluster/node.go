@@ -30,8 +30,9 @@ type Node struct {
 	cfg Config
 	log *slog.Logger
 	id  string
-	// boot is a random ID for this start of the process, and began is the start time.
+	// boot identifies this start of the process, and is the last of boots. began is the start time.
 	boot  string
+	boots bootHistory
 	began time.Time
 
 	// Storage and disk monitoring.
@@ -87,7 +88,8 @@ type Node struct {
 	admission     *admission
 	removal       *removal
 	upgrade       *upgrade
-	clones        *cloneDetector
+	reporter      *reporter
+	peerCheck     *peerCheck
 	reports       *trustReports
 
 	// Snapshot installs and divergence repair.
@@ -106,15 +108,27 @@ type Node struct {
 
 var _ meta.Ledger = (*Node)(nil)
 
-// Open reads the data directory, checks the log against the state, opens the listeners and starts Raft. The node serves
-// nothing until Run is called. The caller must call Close.
-func Open(ctx context.Context, cfg Config) (_ *Node, err error) {
+// Open reads the data directory, checks the log against the state, opens the listeners, asks the peers (CLUSTER-5) and starts
+// Raft. The node serves nothing until Run is called. The caller must call Close.
+func Open(ctx context.Context, cfg Config) (*Node, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, err
 	}
+	n, err := openNode(ctx, cfg)
+	if !errors.Is(err, errJoinInstead) {
+		return n, err
+	}
+	folder, err := moveRestoreAside(cfg.DataDir)
+	if err != nil {
+		return nil, fmt.Errorf("move the restored state aside, because %w: %w", errJoinInstead, err)
+	}
+	cfg.Log.Warn("joining the cluster of the nodes in cluster.join; the restored state is not used, and can be deleted", "folder", folder)
+	return openNode(ctx, cfg)
+}
+
+func openNode(ctx context.Context, cfg Config) (_ *Node, err error) {
 	n := &Node{
 		cfg:           cfg,
-		boot:          randomID(),
 		began:         time.Now(),
 		fatal:         newFirstError(),
 		ending:        make(chan struct{}),
@@ -148,19 +162,39 @@ func Open(ctx context.Context, cfg Config) (_ *Node, err error) {
 	n.roster = &roster{log: n.log, raft: n.raft, state: n.state}
 	n.peers = &peers{id: n.id, cfg: &n.cfg, log: n.log, dir: n.dir, raft: n.raft, roster: n.roster}
 	n.gate = &diskGate{cfg: &n.cfg, log: n.log, disk: n.disk, space: n.space, stores: n.stores}
+	if err := n.openReporter(); err != nil {
+		return nil, err
+	}
 	if err := n.openNetwork(ctx); err != nil {
 		return nil, err
 	}
 	n.assemble()
 	n.saver.restore()
 	onFatal.dirWatch.Store(n.dirWatch)
-	if err := n.clones.checkAtStart(ctx); err != nil {
+	if err := n.peerCheck.checkAtStart(ctx); err != nil {
 		return nil, err
 	}
 	if err := n.lifecycle.start(); err != nil {
 		return nil, err
 	}
 	return n, nil
+}
+
+// openReporter chooses the boot ID, and creates the reporter, which gossip calls as soon as it opens.
+func (n *Node) openReporter() error {
+	earlier, err := n.dir.loadBoots()
+	if err != nil {
+		return err
+	}
+	n.boots = earlier.withNewBoot()
+	n.boot = n.boots.latest()
+	initial, err := n.summarizeLog()
+	if err != nil {
+		return err
+	}
+	n.reporter = &reporter{id: n.id, boot: n.boot, dir: n.dir, raft: n.raft, roster: n.roster, fresh: n.fresh, applied: n.applied,
+		initial: initial, received: make(chan peerReport, reportsBuffer), progress: map[string]uint64{}}
+	return nil
 }
 
 // openNetwork sets up trust, the listener, the transport and gossip, as far as they are configured.
@@ -185,7 +219,7 @@ func (n *Node) openNetwork(ctx context.Context) (err error) {
 	for _, w := range reach.Warnings {
 		n.advertiseErr = errors.Join(n.advertiseErr, errors.New(w))
 	}
-	n.advertise = reach.Node
+	n.advertise, n.reporter.address = reach.Node, reach.Node
 	n.host, err = transport.New(transport.Config{
 		NodeID:      n.id,
 		Listener:    listener,
@@ -193,6 +227,7 @@ func (n *Node) openNetwork(ctx context.Context) (err error) {
 		Resolve:     n.peers.resolve,
 		Identity:    n.peers.identity,
 		Gate:        n.gate.checkWritable,
+		Accept:      n.peers.checkMayFollow,
 		Dial:        n.cfg.Dial,
 		Log:         n.log,
 		MaxConns:    n.cfg.Share.Accepted,
@@ -226,6 +261,8 @@ func (n *Node) openNetwork(ctx context.Context) (err error) {
 		IsNodeID:  trust.IsNodeID,
 		Meta:      gossipMeta(&n.cfg, n.advertise, n.dir.currentIdentity()),
 		Log:       n.log,
+		Report:    n.reporter.encode,
+		Receive:   n.reporter.receive,
 		Packets:   n.cfg.packets,
 	})
 	n.peers.gossip = n.gossip

@@ -64,8 +64,8 @@ func (n *Node) assembleMembers(cfg *Config) {
 	n.membership = &membership{id: n.id, cfg: cfg, dir: n.dir, raft: n.raft, roster: n.roster,
 		leaders: n.leaders, host: n.host, gossip: n.gossip, peers: n.peers, term: n.term, reader: n.reader,
 		removal: n.removal}
-	n.clones = &cloneDetector{id: n.id, boot: n.boot, began: n.began, log: n.log, dir: n.dir, roster: n.roster,
-		peers: n.peers, host: n.host, gossip: n.gossip, advertise: n.advertise, addresses: n.Addresses}
+	n.peerCheck = &peerCheck{cfg: cfg, log: n.log, dir: n.dir, roster: n.roster, peers: n.peers, reporter: n.reporter,
+		membership: n.membership, gossip: n.gossip, boots: n.boots, addresses: n.Addresses}
 	n.reports = &trustReports{id: n.id, log: n.log, raft: n.raft, roster: n.roster, peers: n.peers,
 		host: n.host, trust: n.trust, state: n.state, tokens: cfg.Tokens, began: n.began}
 	if n.trust != nil {

@@ -48,7 +48,7 @@ type Recovery struct {
 }
 
 // OpenRecovery opens a data directory for inspection or recovery. It fails if the node is running, or if a start would
-// reject the directory.
+// reject the directory. It accepts a rejected copy, which may be the last disk.
 func OpenRecovery(dataDir string) (_ *Recovery, err error) {
 	cfg, log := Config{DataDir: dataDir}, slog.New(slog.DiscardHandler)
 	cfg.setDefaults()
@@ -61,7 +61,10 @@ func OpenRecovery(dataDir string) (_ *Recovery, err error) {
 	if _, err := os.Stat(filepath.Join(dataDir, "node.json")); err != nil {
 		return nil, fmt.Errorf("check for a node in %s: %w", dataDir, err) // opening the directory would create a node
 	}
-	if r.dir, err = openDirectory(dataDir); err != nil {
+	if r.dir, err = lockDirectory(dataDir); err != nil {
+		return nil, err
+	}
+	if err := r.dir.checkUsable(); err != nil && !r.dir.currentIdentity().Departed.isCopy() {
 		return nil, err
 	}
 	if ident := r.dir.currentIdentity(); ident.ClusterID == "" {
@@ -96,28 +99,9 @@ func (r *Recovery) loadStanding() error {
 	if r.term, err = r.logs.GetUint64([]byte(raftlog.TermKey)); err != nil {
 		return fmt.Errorf("read current term: %w", err)
 	}
-	config, err := r.configuration()
-	r.Voters = voters(config)
+	log, err := r.summarizeLog()
+	r.Voters = voters(log.configuration)
 	return err
-}
-
-// configuration returns the latest configuration in the log after the state's snapshot point (its witness), or else the
-// witness's own.
-func (r *Recovery) configuration() (raft.Configuration, error) {
-	w := r.state.Witness()
-	for i := r.LastIndex; i > w.GetIndex(); i-- {
-		var entry raft.Log
-		if err := r.logs.GetLog(i, &entry); err != nil {
-			return raft.Configuration{}, fmt.Errorf("read entry %d: %w", i, err)
-		}
-		if entry.Type == raft.LogConfiguration {
-			return raft.DecodeConfiguration(entry.Data), nil
-		}
-	}
-	if len(w.GetConfiguration()) == 0 {
-		return raft.Configuration{}, nil
-	}
-	return raft.DecodeConfiguration(w.GetConfiguration()), nil
 }
 
 // Recover makes the node the only voter of a new incarnation of the cluster. Every entry in its log becomes committed,
@@ -139,12 +123,13 @@ func (r *Recovery) Recover(wall time.Time) error {
 	}
 	ident, err := r.dir.updateIdentity(func(i *identity) bool {
 		i.Incarnation = max(i.Incarnation, system.GetIncarnation()) + 1
+		i.Departed, i.YieldedTo = nil, ""
 		return true
 	})
 	if err != nil {
 		return err
 	}
-	last, err := r.configuration()
+	log, err := r.summarizeLog()
 	if err != nil {
 		return err
 	}
@@ -154,7 +139,7 @@ func (r *Recovery) Recover(wall time.Time) error {
 	}
 	keep := r.KeepVersion && system.GetVersion() >= versionOfLife
 	r.Finalized = system.GetVersion() < CommandVersion && !keep
-	entry, err := ledger.EncodeEntry(clock, wall.UnixNano(), r.commands(system, last, ident.Incarnation)...)
+	entry, err := ledger.EncodeEntry(clock, wall.UnixNano(), r.commands(system, log.configuration, ident.Incarnation)...)
 	if err != nil {
 		return fmt.Errorf("encode commands: %w", err)
 	}

@@ -39,6 +39,9 @@ var ErrUnclaimed = errors.New("the node belongs to no cluster")
 type Restoration struct {
 	// Region and Location are those of meta.Restoration. Set them before Found.
 	Region, Location string
+	// Provisional makes the node use the restored state only if its first start finds no other cluster at the join addresses.
+	// Otherwise the node joins that cluster. Set it before Finish.
+	Provisional bool
 
 	dir   *directory
 	path  string
@@ -120,6 +123,9 @@ func HasState(dataDir string) error {
 	if ident.ClusterID != "" {
 		return fmt.Errorf("%w: %s belongs to node %s of cluster %s; restore into an empty directory",
 			ErrHasState, dataDir, ident.NodeID, ident.ClusterID)
+	}
+	if ident.Departed != nil {
+		return fmt.Errorf("%w: node %s in %s %s; restore into an empty directory", ErrHasState, ident.NodeID, dataDir, ident.Departed.How)
 	}
 	if ident.Pledge != nil || ident.Founding != nil {
 		return fmt.Errorf("%w: node %s in %s has already agreed to form a cluster; restore into an empty directory",
@@ -231,6 +237,7 @@ func (r *Restoration) Finish() (*metav1.System, error) {
 	}
 	_, err = r.dir.updateIdentity(func(i *identity) bool {
 		i.ClusterID, i.Incarnation, i.Restoring = system.GetClusterId(), system.GetIncarnation(), false
+		i.Provisional = r.Provisional
 		return true
 	})
 	r.finished = err == nil

@@ -27,9 +27,14 @@ func DiscardRestoration(dataDir string) (err error) {
 	if !r.dir.currentIdentity().Restoring { // Another process has finished it.
 		return nil
 	}
+	return r.discard()
+}
+
+// discard removes the files of an unfinished restore, and leaves a node that is in no cluster.
+func (r *Restoration) discard() error {
 	if err := r.wipe(); err != nil {
-		return fmt.Errorf("remove the files of an earlier restore in %s: %w", dataDir, err)
+		return fmt.Errorf("remove the files of an earlier restore in %s: %w", r.dir.path, err)
 	}
-	_, err = r.dir.updateIdentity(func(i *identity) bool { i.Restoring = false; return true })
+	_, err := r.dir.updateIdentity(func(i *identity) bool { i.Restoring = false; return true })
 	return err
 }

@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"bytes"
+	"context"
 	"crypto/sha256"
 	"errors"
 	"fmt"
@@ -63,7 +64,11 @@ func exportState(t testing.TB, n *testNode) []byte {
 }
 
 // restoreInto restores an exported state into dir.
-func restoreInto(dir string, file []byte, step func(string) error) (_ *metav1.System, err error) {
+func restoreInto(dir string, file []byte, step func(string) error) (*metav1.System, error) {
+	return restoreWith(dir, file, step, false)
+}
+
+func restoreWith(dir string, file []byte, step func(string) error, provisional bool) (_ *metav1.System, err error) {
 	r, err := openRestoration(dir, step)
 	if err != nil {
 		return nil, err
@@ -75,6 +80,7 @@ func restoreInto(dir string, file []byte, step func(string) error) (_ *metav1.Sy
 	if err := r.Found(time.Unix(1, 0)); err != nil {
 		return nil, err
 	}
+	r.Provisional = provisional
 	return r.Finish()
 }
 
@@ -158,7 +164,16 @@ func TestARestoredNodeBeginsAClusterThatOthersJoin(t *testing.T) {
 		stray := old[2].cfg
 		old[2].halt(t)
 		stray.Secrets, stray.Join, stray.Dial = cfg.Secrets, []string{gossip}, nil
+		if _, err := tryStart(t, stray); !errors.Is(err, ErrOtherCluster) {
+			t.Fatalf("start with the new cluster as the join address: %v", err)
+		}
+		stray.Join, stray.Expect = nil, 0
 		lost := start(t, stray)
+		joining, stopJoining := context.WithTimeout(t.Context(), time.Second)
+		defer stopJoining()
+		if err := lost.gossip.Run(joining, func() []string { return []string{gossip} }); err != nil {
+			t.Fatal(err)
+		}
 		eventually(t, "the stray sees the new cluster", func() error {
 			if len(lost.gossip.Peers()) == 0 {
 				return errors.New("nobody")

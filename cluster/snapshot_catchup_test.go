@@ -88,17 +88,12 @@ func TestAFollowerThatMissedMoreThanTheLogHoldsConverges(t *testing.T) {
 // restarts it from the files at that step.
 func TestAFollowerKilledAtAnyStepOfAnInstallConverges(t *testing.T) {
 	t.Parallel()
-	simulated(t, func(t testing.TB) {
-		nodes, _ := formWith(t, 3, &testMark{}, smallLogs, func(*Node) {})
-		leader, rest, away, cfg := leaveFollowerBehind(t, nodes)
-		dir := dataOf(away)
-		for _, step := range []string{"downloaded", "raft is down", "term is raised", "pointer is written", "state is swapped", "log is wiped", "stub is written"} {
+	for _, step := range []string{"downloaded", "raft is down", "term is raised", "pointer is written", "state is swapped", "log is wiped", "stub is written"} {
+		simulated(t, func(t testing.TB) {
+			nodes, _ := formWith(t, 3, &testMark{}, smallLogs, func(*Node) {})
+			leader, rest, away, cfg := leaveFollowerBehind(t, nodes)
 			copied, killed := filepath.Join(t.TempDir(), "copy"), errors.New("killed by the test")
-			cfg.DataDir = filepath.Join(t.TempDir(), "data")
-			if err := copyLive(dir, cfg.DataDir); err != nil {
-				t.Fatal(err)
-			}
-			live := cfg.DataDir
+			live := dataOf(away)
 			cfg.Step = func(name string) error {
 				if name != step {
 					return nil
@@ -115,9 +110,8 @@ func TestAFollowerKilledAtAnyStepOfAnInstallConverges(t *testing.T) {
 			back := start(t, cfg)
 			eventually(t, "it is ready", func() error { return back.Ready(t.Context()) })
 			awaitSameState(t, leader, rest, back)
-			back.halt(t)
-		}
-	})
+		})
+	}
 }
 
 // TestADivergentFollowerConverges covers a follower with entries that no other node has, at indexes that the others have

@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/hashicorp/raft"
+
 	"github.com/pontoon-registry/pontoon/cluster/disk"
 	"github.com/pontoon-registry/pontoon/cluster/raftlog"
 	"github.com/pontoon-registry/pontoon/cluster/state"
@@ -105,6 +107,34 @@ func checkCluster(cfg *Config, dir *directory, state *meta.State) error {
 func (s *storage) applied() uint64 {
 	index, _ := s.state.Applied()
 	return index
+}
+
+// logSummary describes the end of a Raft log and its latest configuration, which may be uncommitted.
+type logSummary struct {
+	lastIndex, configIndex uint64
+	configuration          raft.Configuration
+}
+
+// summarizeLog reads the log after the state's snapshot point (its witness). Raft must not be running.
+func (s *storage) summarizeLog() (logSummary, error) {
+	last, err := s.logs.LastIndex()
+	if err != nil {
+		return logSummary{}, fmt.Errorf("read the end of the log: %w", err)
+	}
+	w := s.state.Witness()
+	for i := last; i > w.GetIndex(); i-- {
+		var entry raft.Log
+		if err := s.logs.GetLog(i, &entry); err != nil {
+			return logSummary{}, fmt.Errorf("read entry %d: %w", i, err)
+		}
+		if entry.Type == raft.LogConfiguration {
+			return logSummary{last, i, raft.DecodeConfiguration(entry.Data)}, nil
+		}
+	}
+	if len(w.GetConfiguration()) == 0 {
+		return logSummary{lastIndex: last}, nil
+	}
+	return logSummary{last, w.GetConfigurationIndex(), raft.DecodeConfiguration(w.GetConfiguration())}, nil
 }
 
 // viewCloseTimeout is how long closeStorage waits for open views, all of which are short-lived.

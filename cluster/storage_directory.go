@@ -10,6 +10,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync"
 	"syscall"
 	"time"
@@ -21,7 +22,7 @@ import (
 // directory is the node's data directory: its lock, its identity (node.json) and the last known peer addresses
 // (peers.json). Every save syncs the file and its folder before it returns. It is safe for concurrent use.
 //
-//	LOCK  node.json  peers.json  elections.json  confirmed.json  raft/log.db  raft/log.tail  state/
+//	LOCK  node.json  boots.json  peers.json  elections.json  confirmed.json  raft/log.db  raft/log.tail  state/
 type directory struct {
 	path string
 	lock *os.File
@@ -55,6 +56,10 @@ type identity struct {
 	Newcomer bool `json:"newcomer,omitempty"`
 	// Restoring is set while a restore fills the directory. No node starts on the directory meanwhile.
 	Restoring bool `json:"restoring,omitempty"`
+	// Provisional is Restoration.Provisional. It is cleared before Raft first starts.
+	Provisional bool `json:"provisional,omitempty"`
+	// YieldedTo is the other cluster that the node found at its join addresses (see peerCheck.checkCluster).
+	YieldedTo string `json:"yielded_to,omitempty"`
 	// Departed is set once the node is no longer a member. No node starts on the directory again.
 	Departed *departure `json:"departed,omitempty"`
 }
@@ -65,6 +70,9 @@ type departure struct {
 	How  string    `json:"how"`
 	When time.Time `json:"when"`
 }
+
+// isCopy reports whether the directory was rejected as a copy. d may be nil.
+func (d *departure) isCopy() bool { return d != nil && strings.HasPrefix(d.How, departedRejected) }
 
 // pledge is a node's durable commitment to bootstrap a cluster of exactly Members under Founder.
 type pledge struct {
@@ -105,13 +113,28 @@ func (p *pledge) equal(q *pledge) bool {
 // openDirectory locks the directory against other processes, and loads or creates the identity.
 func openDirectory(path string) (*directory, error) {
 	d, err := lockDirectory(path)
-	if err == nil && d.identity.Restoring {
-		err = errors.Join(unfinishedRestoreError(path), d.Close())
+	if err != nil {
+		return nil, err
 	}
-	return d, err
+	if err := d.checkUsable(); err != nil {
+		return nil, errors.Join(err, d.Close())
+	}
+	return d, nil
 }
 
-// lockDirectory is like openDirectory, but also accepts a directory with an unfinished restore.
+// checkUsable returns an error if no node may start on the directory.
+func (d *directory) checkUsable() error {
+	ident := d.currentIdentity()
+	switch {
+	case ident.Departed != nil:
+		return departedError(ident.NodeID, ident.ClusterID, ident.Departed)
+	case ident.Restoring:
+		return unfinishedRestoreError(d.path)
+	}
+	return nil
+}
+
+// lockDirectory is like openDirectory, but does not call checkUsable.
 func lockDirectory(path string) (*directory, error) {
 	for _, sub := range []string{path, filepath.Join(path, "raft")} {
 		if err := os.MkdirAll(sub, 0o700); err != nil {
@@ -168,9 +191,6 @@ func (d *directory) load() error {
 		// The node may have voted and acknowledged entries, and would not remember them.
 		return fmt.Errorf("data directory %s belongs to node %s of cluster %s but its log was lost (%s is absent or empty); %s",
 			d.path, d.identity.NodeID, d.identity.ClusterID, logFile, disk.StartAnew)
-	}
-	if gone := d.identity.Departed; gone != nil {
-		return departedError(d.identity.NodeID, d.identity.ClusterID, gone)
 	}
 	if d.identity.Format != 1 || d.identity.NodeID == "" {
 		return fmt.Errorf("read identity: node.json has format %d and node id %q; this release supports format 1",

@@ -29,11 +29,11 @@ func ExamineDirectory(path, clusterID string) error {
 	if err := d.load(); err != nil {
 		return err
 	}
-	switch ident := d.identity; {
-	case ident.Restoring:
-		return unfinishedRestoreError(path)
-	case clusterID != "" && ident.ClusterID != "" && clusterID != ident.ClusterID:
-		return otherClusterError(clusterID, ident.ClusterID)
+	if err := d.checkUsable(); err != nil {
+		return err
+	}
+	if own := d.identity.ClusterID; clusterID != "" && own != "" && clusterID != own {
+		return otherClusterError(clusterID, own)
 	}
 	return nil
 }

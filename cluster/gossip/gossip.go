@@ -5,10 +5,11 @@
 //
 //   - A running, reachable node is eventually discovered.
 //   - All information comes from a holder of the cluster secret.
+//   - A report (Config.Report) comes directly from the node that created it. It is never cached or relayed.
 //
 // # Non-guarantees
 //
-//   - The information is only a hint. A reported node may be down, may not be the node that it claims to be, and may not
+//   - The list of peers is only a hint. A listed node may be down, may not be the node that it claims to be, and may not
 //     be a cluster member. The TLS connection proves a node's identity, and the Raft configuration defines membership.
 package gossip
 
@@ -39,6 +40,12 @@ type Gossip struct {
 	changed    chan struct{}
 	duplicates chan string
 	moves      chan Peer
+	// network is the result of Config.Packets, or nil.
+	network memberlist.Transport
+
+	// reporting is held for reading during Config.Report, because memberlist does not wait for its streams. It guards closed.
+	reporting sync.RWMutex
+	closed    bool
 
 	mu   sync.Mutex // guards the fields below
 	meta []byte     // this node's encoded PeerMeta
@@ -76,6 +83,10 @@ type Config struct {
 	IsNodeID func(string) bool
 	// Meta is this node's initial metadata; see UpdateMeta.
 	Meta PeerMeta
+	// Report, if not nil, returns a message for each state exchange: at a join, in Ask, and every 5 s with a random peer. It is not
+	// called after Close. Receive, if not nil, gets the other node's message, except a response to Ask, and must not block.
+	Report  func() []byte
+	Receive func([]byte)
 	// Log receives warnings, and memberlist's messages at debug level. Required.
 	Log *slog.Logger
 	// Packets, if not nil, opens a transport at Listen to use instead of the host's network.
@@ -147,6 +158,7 @@ func Open(cfg Config) (*Gossip, error) {
 		if mc.Transport, err = cfg.Packets(cfg.Listen); err != nil {
 			return nil, fmt.Errorf("open gossip on %s: %w", cfg.Listen, err)
 		}
+		g.network = mc.Transport
 	}
 	if g.list, err = memberlist.Create(mc); err != nil {
 		return nil, fmt.Errorf("open gossip on %s: %w", cfg.Listen, err)
@@ -288,6 +300,9 @@ func (g *Gossip) Leave(timeout time.Duration) error {
 
 // Close stops gossiping. Call it after Run has returned.
 func (g *Gossip) Close() error {
+	g.reporting.Lock()
+	g.closed = true
+	g.reporting.Unlock()
 	if err := g.list.Shutdown(); err != nil {
 		return fmt.Errorf("close gossip: %w", err)
 	}
@@ -356,8 +371,21 @@ func (d delegate) NotifyLeave(n *memberlist.Node)  { d.g.updatePeer(n, false) }
 
 func (delegate) NotifyMsg([]byte)                {}
 func (delegate) GetBroadcasts(int, int) [][]byte { return nil }
-func (delegate) LocalState(bool) []byte          { return nil }
-func (delegate) MergeRemoteState([]byte, bool)   {}
+
+func (d delegate) LocalState(bool) []byte {
+	d.g.reporting.RLock()
+	defer d.g.reporting.RUnlock()
+	if d.g.closed || d.g.cfg.Report == nil {
+		return nil
+	}
+	return d.g.cfg.Report()
+}
+
+func (d delegate) MergeRemoteState(report []byte, _ bool) {
+	if d.g.cfg.Receive != nil {
+		d.g.cfg.Receive(report)
+	}
+}
 
 // debugLog logs memberlist's output at debug level, because memberlist reports every lost packet as an error.
 type debugLog struct{ log *slog.Logger }

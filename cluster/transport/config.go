@@ -76,6 +76,8 @@ type Config struct {
 	// (TRANSPORT-6). It is called for outgoing Raft RPCs and for incoming heartbeats, votes, TimeoutNow requests and
 	// snapshots, and must not block. If it is nil, the node always takes part.
 	Gate func() error
+	// Accept returns an error while this node must reject all incoming Raft RPCs. It must not block, and may be nil.
+	Accept func() error
 	// Dial opens connections. The default is a net.Dialer. Chaos tests use it to inject faults.
 	Dial func(ctx context.Context, addr string) (net.Conn, error)
 	// Install handles each snapshot that a leader sends to this node, and responds in place of Raft. The data is not
@@ -159,6 +161,9 @@ func (c *Config) setDefaults() {
 	}
 	if c.Gate == nil {
 		c.Gate = func() error { return nil }
+	}
+	if c.Accept == nil {
+		c.Accept = func() error { return nil }
 	}
 	if c.Dial == nil {
 		c.Dial = func(ctx context.Context, addr string) (net.Conn, error) {

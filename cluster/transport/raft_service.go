@@ -102,12 +102,22 @@ func (s *raftService) gate() error {
 	return nil
 }
 
+func (s *raftService) accept() error {
+	if err := s.raft.host.cfg.Accept(); err != nil {
+		return status.Errorf(codes.FailedPrecondition, "node %s: %v", s.raft.host.cfg.NodeID, err)
+	}
+	return nil
+}
+
 // instanceFor returns the current instance. It rejects a request whose header names a sender other than the authenticated
 // caller.
 func (s *raftService) instanceFor(ctx context.Context, req raft.WithRPCHeader) (*Instance, error) {
 	caller, _ := PeerID(ctx)
 	if id := string(req.GetRPCHeader().ID); id != caller {
 		return nil, status.Errorf(codes.PermissionDenied, "node %s sent a raft request that names node %q as its sender", caller, id)
+	}
+	if err := s.accept(); err != nil {
+		return nil, err
 	}
 	i := s.raft.current.Load()
 	if i == nil {

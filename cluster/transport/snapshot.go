@@ -71,6 +71,9 @@ func (s *raftService) InstallSnapshot(stream raftv1.RaftService_InstallSnapshotS
 	if err := s.gate(); err != nil {
 		return err
 	}
+	if err := s.accept(); err != nil {
+		return err
+	}
 	cfg := &s.raft.host.cfg
 	if cfg.Install == nil {
 		return status.Errorf(codes.Unimplemented, "node %s does not accept snapshots", cfg.NodeID)

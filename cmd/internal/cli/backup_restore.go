@@ -54,7 +54,7 @@ func newBackupRestore(a *app) *cobra.Command {
 		Example: "  pontoon backup restore latest\n" +
 			"  pontoon backup restore latest --to 10m              # as it was ten minutes ago\n" +
 			"  pontoon backup restore s3://other-bucket --to 2026-11-26T09:30:00Z\n" +
-			"  pontoon backup restore /mnt/pontoon.tar --if-empty   # in a start script: does nothing if a node exists",
+			"  pontoon backup restore /mnt/pontoon.tar --if-empty   # in a start script: the same on all hosts",
 		Args: exactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if opts.revokeSecrets && opts.keepSecrets {
@@ -68,7 +68,8 @@ func newBackupRestore(a *app) *cobra.Command {
 		"point in time: a log index, a time (local unless it has a time zone), an age (10m), or latest for the whole log "+
 			"(default: the time of NAME, otherwise latest)")
 	cmd.Flags().StringVar(&opts.cluster, "cluster", "", "`ID` of the cluster, if the location has backups of several clusters")
-	cmd.Flags().BoolVar(&opts.ifEmpty, "if-empty", false, "do nothing and exit with code 0 if the data directory already contains a node")
+	cmd.Flags().BoolVar(&opts.ifEmpty, "if-empty", false,
+		"do nothing and exit with code 0 if the data directory contains a node, or a cluster runs at cluster.join")
 	cmd.Flags().BoolVar(&opts.acceptMissing, "accept-missing", false,
 		"check every layer, list the missing ones, mark them as lost, and continue")
 	cmd.Flags().BoolVar(&opts.revokeSecrets, "revoke-secrets", false,
@@ -85,11 +86,16 @@ func (a *app) restoreSnapshot(ctx context.Context, opts snapshotRestoreOptions) 
 	if err != nil {
 		return err
 	}
-	err = cluster.HasState(c.Cluster.DataDir)
-	if errors.Is(err, cluster.ErrHasState) && !errors.Is(err, cluster.ErrUnclaimed) && opts.ifEmpty {
-		return a.showRestoreSkipped(err)
+	if opts.ifEmpty {
+		reason, err := reasonToSkipRestore(ctx, c.Config)
+		if err != nil {
+			return err
+		}
+		if reason != "" {
+			return a.showRestoreSkipped(reason)
+		}
 	}
-	if err != nil {
+	if err := cluster.HasState(c.Cluster.DataDir); err != nil {
 		return &exitError{exitConflict, err}
 	}
 	source, err := opts.sourceConfig(ctx, c.Config)
@@ -115,6 +121,7 @@ func (a *app) restoreSnapshot(ctx context.Context, opts snapshotRestoreOptions) 
 		return err
 	}
 	defer func() { err = errors.Join(err, into.Close()) }()
+	into.Provisional = opts.ifEmpty
 	if len(c.Regions) > 0 {
 		into.Region, into.Location = c.Cluster.Region, store.Location()
 	}
@@ -168,18 +175,6 @@ func (a *app) restoreSnapshot(ctx context.Context, opts snapshotRestoreOptions) 
 	}
 	result.ownsStore = dir != nil && !inUse && a.claimFilledStore(ctx, store, result.system)
 	return a.showRestoredSnapshot(c.Config, result)
-}
-
-// showRestoreSkipped reports that --if-empty found an existing node.
-func (a *app) showRestoreSkipped(reason error) error {
-	if a.wantsJSON() {
-		return a.showJSON(struct {
-			Restored bool   `json:"restored"`
-			Why      string `json:"why"`
-		}{false, reason.Error()})
-	}
-	_, err := fmt.Fprintf(a.out, "nothing was restored: %s\n", reason)
-	return err
 }
 
 // restoredSnapshot collects the results of a restore.

@@ -122,8 +122,8 @@ func exitCode(err error) int {
 		return exitOK
 	case errors.As(err, &coded):
 		return coded.code
-	case errors.Is(err, cluster.ErrDeparted), errors.Is(err, cluster.ErrOnly): // a restart cannot help: see deploy/pontoon.service
-		return exitConflict
+	case errors.Is(err, cluster.ErrDeparted), errors.Is(err, cluster.ErrOtherCluster), errors.Is(err, cluster.ErrOnly):
+		return exitConflict // a restart cannot help: see deploy/pontoon.service
 	case errors.Is(err, setup.ErrExists):
 		return exitConflict
 	case errors.Is(err, cluster.ErrTaken):

@@ -1,0 +1,306 @@
+package cluster
+
+import (
+	"errors"
+	"fmt"
+	"path/filepath"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/pontoon-registry/pontoon/cluster/disk"
+)
+
+func TestRejectedCopyStaysRejectedWhileMembersRestart(t *testing.T) {
+	withFleet(t, func(t testing.TB, f fleet) {
+		nodes := f.trio()
+		image := f.image(nodes[1])
+		f.wantRejected(3, image, ErrDeparted, "has the same ID")
+		f.halt(nodes[2])
+		pushTag(t, nodes[0], "acknowledged")
+		f.halt(nodes...)
+
+		f.wantRejected(3, image, ErrDeparted, "the data directory was copied")
+		if id, err := DiscardDeparted(image); id != "" || err != nil {
+			t.Errorf("--rejoin discarded the copy: %q, %v", id, err)
+		}
+		f.wantOneRegistry("acknowledged", f.start(2, dataOf(nodes[2])), f.start(0, dataOf(nodes[0])), f.start(1, dataOf(nodes[1])))
+	})
+}
+
+func TestRejectedCopyCanBeRecoveredAsTheLastDisk(t *testing.T) {
+	withFleet(t, func(t testing.TB, f fleet) {
+		nodes := f.trio()
+		pushTag(t, nodes[1], "old")
+		image := f.image(nodes[1])
+		f.wantRejected(3, image, ErrDeparted, "was copied")
+		f.halt(nodes...)
+		r, err := OpenRecovery(image)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := errors.Join(r.Recover(time.Now()), r.Close()); err != nil {
+			t.Fatal(err)
+		}
+		f.wantOneRegistry("old", f.start(3, image))
+	})
+}
+
+func TestOldImageIsRejectedWhileItsOriginalIsDown(t *testing.T) {
+	withFleet(t, func(t testing.TB, f fleet) {
+		nodes := f.trio()
+		elsewhere, reverted := f.image(nodes[1]), f.image(nodes[1])
+		pushTag(t, nodes[1], "new")
+		f.settle()
+		f.halt(nodes[1])
+		f.wantRejected(3, elsewhere, ErrDeparted, "its log ends at")
+		f.wantRejected(1, reverted, ErrDeparted, "its log ends at")
+		f.wantOneRegistry("new", nodes[0], nodes[2], f.start(1, dataOf(nodes[1])))
+	})
+}
+
+func TestImageFromBeforeTheJoinIsRejected(t *testing.T) {
+	withFleet(t, func(t testing.TB, f fleet) {
+		first := f.start(0, t.TempDir())
+		image := f.image(first)
+		f.growFrom(first)
+		f.settle()
+		f.halt(first)
+		f.wantRejected(3, image, ErrDeparted, "its log ends at 0")
+	})
+}
+
+func TestCopyStopsWhenAPeerKnowsALaterStart(t *testing.T) {
+	withFleet(t, func(t testing.TB, f fleet) {
+		nodes := f.trio()
+		early, late := f.image(nodes[1]), f.image(nodes[1])
+		f.halt(nodes[1])
+		nodes[1] = f.start(1, dataOf(nodes[1]))
+		f.settle()
+		f.halt(nodes[2])
+		pushTag(t, nodes[0], "acknowledged")
+		f.halt(nodes...)
+
+		for range 3 { // The copy has more starts than the original.
+			f.halt(f.start(3, early))
+		}
+		unchecked := f.start(3, early)
+		behind := f.start(2, dataOf(nodes[2]))
+		f.wantExit(unchecked, ErrDeparted)
+		f.wantRejected(4, late, ErrDeparted, "knows a later start")
+		f.wantOneRegistry("acknowledged", behind, f.start(0, dataOf(nodes[0])), f.start(1, dataOf(nodes[1])))
+	})
+}
+
+func TestMemberOutranksACopyThatStartedFirst(t *testing.T) {
+	withFleet(t, func(t testing.TB, f fleet) {
+		nodes := f.trio()
+		image := f.image(nodes[1])
+		pushTag(t, nodes[1], "new")
+		f.halt(nodes...)
+		twin := f.start(3, image)
+		f.settle()
+		original := f.start(1, dataOf(nodes[1]))
+		f.wantExit(twin, ErrDeparted)
+		f.wantOneRegistry("new", original, f.start(0, dataOf(nodes[0])))
+	})
+}
+
+func TestImageOfTheFirstNodeDoesNotAffectTheCluster(t *testing.T) {
+	withFleet(t, func(t testing.TB, f fleet) {
+		first := f.start(0, t.TempDir(), withoutJoin)
+		pushTag(t, first, "old")
+		connected, isolated := f.image(first), f.image(first)
+		nodes := f.growFrom(first)
+		f.halt(first)
+		pushTag(t, nodes[1], "new")
+		f.wantRejected(3, connected, ErrDeparted, "a later list of members")
+
+		f.isolate(0)
+		fork := f.start(0, isolated)
+		for i := range 50 { // Its log becomes longer than the cluster's.
+			pushTag(t, fork, fmt.Sprintf("fork%d", i))
+		}
+		f.heal()
+		f.wantExit(fork, ErrDeparted)
+		f.wantOneRegistry("new", nodes[1], nodes[2], f.start(0, dataOf(first)))
+	})
+}
+
+func TestSoleVoterFollowsNoLeader(t *testing.T) {
+	withFleet(t, func(t testing.TB, f fleet) {
+		sole := f.start(0, t.TempDir(), withoutJoin, func(c *Config) { c.Voters = 1 })
+		other := f.start(1, t.TempDir())
+		awaitMembers(t, []*testNode{sole}, []*testNode{other})
+		header := raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(other.id), Addr: []byte(other.id)}
+		request := &raft.AppendEntriesRequest{RPCHeader: header, Term: 1000}
+		err := other.host.Raft().Instance().AppendEntries(raftID(sole), raftAddress(sole), request, &raft.AppendEntriesResponse{})
+		if err == nil || !strings.Contains(err.Error(), "the only voter") {
+			t.Errorf("got %v in term %d", err, sole.raft.current().CurrentTerm())
+		}
+	})
+}
+
+func TestImageOfARemovedNodeDoesNotStart(t *testing.T) {
+	withFleet(t, func(t testing.TB, f fleet) {
+		nodes := f.trio()
+		image := f.image(nodes[2])
+		if err := nodes[2].Leave(t.Context(), true, putNode("", "").GetEnvelope()); err != nil {
+			t.Fatal(err)
+		}
+		f.halt(nodes[2])
+		f.wantRejected(3, image, ErrDeparted, departedRemoved)
+	})
+}
+
+func TestMovedDirectoryAndRevertedClusterStart(t *testing.T) {
+	withFleet(t, func(t testing.TB, f fleet) {
+		nodes := f.trio()
+		f.settle()
+		f.halt(nodes[2])
+		pushTag(t, nodes[0], "old")
+		nodes[2] = f.start(3, f.image(nodes[2]))
+		f.wantOneRegistry("old", nodes...)
+
+		var snapshots []string
+		for i, n := range nodes {
+			snapshots = append(snapshots, f.image(n))
+			pushTag(t, n, fmt.Sprintf("between%d", i))
+			f.settle()
+		}
+		f.halt(nodes...)
+		f.wantOneRegistry("old", f.start(3, snapshots[2]), f.start(1, snapshots[1]), f.start(0, snapshots[0]))
+	})
+}
+
+func TestFirstNodeFileInAnImageDoesNotBootstrap(t *testing.T) {
+	withFleet(t, func(t testing.TB, f fleet) {
+		nodes := f.trio()
+		pushTag(t, nodes[0], "old")
+		dir := t.TempDir()
+		if err := disk.WriteFile(filepath.Join(dir, FirstNodeFile), nil); err != nil {
+			t.Fatal(err)
+		}
+		f.wantOneRegistry("old", nodes[0], f.start(3, dir))
+	})
+}
+
+func TestRestoredNodeYieldsToTheRunningCluster(t *testing.T) {
+	withFleet(t, func(t testing.TB, f fleet) {
+		nodes := f.trio()
+		pushTag(t, nodes[0], "old")
+		state := exportState(t, nodes[0])
+		pushTag(t, nodes[0], "new")
+		f.halt(nodes[2])
+		explicit := f.restore(state, false)
+		f.wantRejected(2, explicit, ErrOtherCluster, nodes[0].ClusterID())
+
+		drill := f.start(4, f.restore(state, true), withoutJoin)
+		f.wantOneRegistry("old", drill)
+		f.halt(drill)
+
+		scripted := f.start(2, f.restore(state, true))
+		f.wantOneRegistry("new", nodes[0], nodes[1], scripted)
+		if kept, _ := filepath.Glob(filepath.Join(dataOf(scripted), "unused-restore-*", "MANIFEST-*")); len(kept) == 0 {
+			t.Error("the restored state was not kept")
+		}
+
+		// The restored node does not take over while the cluster is down, until an operator follows the advice.
+		f.halt(nodes[0], nodes[1], scripted)
+		_, err := f.try(2, explicit)
+		_, advised, found := strings.Cut(fmt.Sprint(err), "set cluster.id to ")
+		if !found {
+			t.Fatalf("got %v", err)
+		}
+		f.wantOneRegistry("old", f.start(2, explicit, func(c *Config) { c.ClusterID = advised }))
+		f.wantRejected(0, dataOf(nodes[0]), ErrOtherCluster, advised)
+	})
+}
+
+func TestOneClusterRemainsAfterAPartition(t *testing.T) {
+	for _, tookOwnership := range []bool{false, true} {
+		t.Run(fmt.Sprintf("ownership=%v", tookOwnership), func(t *testing.T) {
+			withFleet(t, func(t testing.TB, f fleet) {
+				nodes := f.trio()
+				pushTag(t, nodes[0], "old")
+				f.halt(nodes[2])
+				f.isolate(2)
+				restored := f.start(2, f.restore(exportState(t, nodes[0]), true))
+				f.wantOneRegistry("old", restored)
+				winners, losers := nodes[:2], []*testNode{restored}
+				if tookOwnership {
+					f.mark.mu.Lock()
+					f.mark.owner = restored.ClusterID()
+					f.mark.mu.Unlock()
+					winners, losers = losers, winners
+				}
+				f.heal()
+				for _, n := range losers {
+					f.wantExit(n, ErrOtherCluster)
+				}
+				f.wantOneRegistry("old", winners...)
+			})
+		})
+	}
+}
+
+func TestSurvivorWithoutQuorumDoesNotPreventARestore(t *testing.T) {
+	withFleet(t, func(t testing.TB, f fleet) {
+		nodes := f.trio()
+		pushTag(t, nodes[0], "old")
+		f.halt(nodes[1], nodes[2])
+		f.settle()
+		f.wantOneRegistry("old", f.start(1, f.restore(exportState(t, nodes[0]), false)))
+	})
+}
+
+func TestProvisionalRestoresOnAllHostsFormOneCluster(t *testing.T) {
+	for _, delay := range []time.Duration{0, time.Millisecond, 300 * time.Millisecond, 10 * time.Second} {
+		t.Run(delay.String(), func(t *testing.T) {
+			withFleet(t, func(t testing.TB, f fleet) {
+				lost := f.start(0, t.TempDir(), withoutJoin)
+				pushTag(t, lost, "old")
+				state := exportState(t, lost)
+				f.halt(lost)
+				nodes, errs := make([]*testNode, 3), make([]error, 3)
+				var wg sync.WaitGroup
+				for i := range nodes {
+					dir := f.restore(state, true)
+					wg.Go(func() {
+						<-time.After(time.Duration(i) * delay)
+						nodes[i], errs[i] = f.try(i, dir)
+					})
+				}
+				wg.Wait()
+				if err := errors.Join(errs...); err != nil {
+					t.Fatal(err)
+				}
+				awaitVoters(t, nodes)
+				f.wantOneRegistry("old", nodes...)
+			})
+		})
+	}
+}
+
+func TestBootHistoryExcludesOnlyStartsOfOtherCopies(t *testing.T) {
+	first := bootHistory{}.withNewBoot()
+	history := first
+	for range maxBoots {
+		history = history.withNewBoot()
+	}
+	for boot, want := range map[string]bool{
+		first.latest():                     false, // no longer listed
+		history[0]:                         false,
+		randomID():                         false, // an earlier release, after a rollback
+		"":                                 false,
+		history.withNewBoot().latest():     true,
+		history[:9].withNewBoot().latest(): true,
+	} {
+		if got := history.excludes(boot); got != want || len(history) != maxBoots {
+			t.Errorf("excludes(%q) = %v with %d starts", boot, got, len(history))
+		}
+	}
+}
