@@ -48,6 +48,15 @@ func Silence(m *adminv1.Member) string {
 	return cmp.Or(m.GetProblem(), "no response from "+cmp.Or(m.GetAddress(), "it, and its address is not known"))
 }
 
+// RemovalAdvice returns a sentence, with a leading period, that names the command that removes an unreachable member. It returns ""
+// without a quorum, which the command needs.
+func RemovalAdvice(m *adminv1.Member, c *adminv1.ClusterStatus) string {
+	if c.GetFailureTolerance() < 0 || c.GetLeader() == "" {
+		return ""
+	}
+	return ". If it is permanently gone, run `pontoon cluster remove " + m.GetId() + " --yes`"
+}
+
 // LastHeard describes the time since the member's last contact with a leader.
 func LastHeard(m *adminv1.Member) string {
 	switch {

@@ -37,7 +37,7 @@ func Status(s *adminv1.GetStatusResponse, now time.Time, formatTime When) (out L
 	out = append(out, jobSummary(s)...)
 	for _, m := range s.GetMembers() {
 		if !m.GetReachable() {
-			out.add("missing", "%s (%s): %s", cmp.Or(m.GetName(), "-"), m.GetId(), Silence(m))
+			out.add("missing", "%s (%s): %s%s", cmp.Or(m.GetName(), "-"), m.GetId(), Silence(m), RemovalAdvice(m, c))
 		}
 	}
 	for _, member := range c.GetMissing() {

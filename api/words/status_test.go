@@ -1,6 +1,8 @@
 package words
 
 import (
+	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -9,6 +11,19 @@ import (
 
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 )
+
+func TestStatusSuggestsRemovingAMissingMemberOnlyWithAQuorum(t *testing.T) {
+	for tolerance, want := range map[int32]bool{0: true, -1: false} {
+		s := &adminv1.GetStatusResponse{
+			Cluster: &adminv1.ClusterStatus{Leader: "a1", Voters: 5, FailureTolerance: tolerance},
+			Members: []*adminv1.Member{{Id: "b2", Name: "n2", Voter: true}},
+		}
+		text := fmt.Sprint(Status(s, time.Now(), nil))
+		if strings.Contains(text, "`pontoon cluster remove b2 --yes`") != want {
+			t.Errorf("tolerance %d: %s", tolerance, text)
+		}
+	}
+}
 
 func TestElectionsSummarizesCountAndCauses(t *testing.T) {
 	now := time.Date(2026, 1, 2, 12, 0, 0, 0, time.UTC)

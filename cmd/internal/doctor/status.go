@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/pontoon-registry/pontoon/api/words"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 )
 
@@ -125,14 +126,10 @@ func memberName(m *adminv1.Member) string { return cmp.Or(m.GetName(), m.GetId()
 
 // memberDown reports a member that responds to no one. It suggests removing the member only if there is a quorum.
 func memberDown(m *adminv1.Member, c *adminv1.ClusterStatus) findings {
-	remove := ""
-	if c.GetFailureTolerance() >= 0 && c.GetLeader() != "" {
-		remove = ". If it is permanently gone, run `pontoon cluster remove " + m.GetId() + "`"
-	}
 	return problem("node",
 		"does not respond (%s): start it or open its ports. If it is running, it may have lost its data and started as a new, empty node "+
 			"at that address. For details, run `pontoon doctor` on its host%s",
-		cmp.Or(m.GetProblem(), m.GetAddress()), remove).forNode(memberName(m))
+		cmp.Or(m.GetProblem(), m.GetAddress()), words.RemovalAdvice(m, c)).forNode(memberName(m))
 }
 
 func releaseTooOld(release string) findings {
