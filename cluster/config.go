@@ -116,8 +116,8 @@ type Config struct {
 	// DeadReplace is how long a voter must be unreachable before a non-voter replaces it, 1 s to 24 h. The replaced node
 	// remains a member and may return. Default 1 min. The leader's value applies.
 	DeadReplace time.Duration
-	// DeadForget is how long a non-voter must be unreachable before it is removed, at least DeadReplace. It can then join
-	// only as a new node. Default 72 h. The leader's value applies.
+	// DeadForget is how long a member must be unreachable before it is removed, at least DeadReplace. It can then join
+	// only as a new node. The last three voters are not removed. Default 72 h. The leader's value applies.
 	DeadForget time.Duration
 	// ManualUpgrade keeps the cluster's command version unchanged until Finalize is called (META-7). Until then, the
 	// previous release can be reinstalled. The leader's value applies.

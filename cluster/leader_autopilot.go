@@ -51,6 +51,8 @@ type voterJob struct {
 	host *transport.Host
 	// changeErr is the error of a membership change since the last report, or nil.
 	changeErr atomic.Pointer[error]
+	// plannedAt is the index of the configuration to which autopilot's next promotion or demotion applies.
+	plannedAt atomic.Uint64
 }
 
 // autopilotDelegate connects autopilot to the leader for one term. The next leader starts without its observations.
@@ -69,6 +71,8 @@ type autopilotDelegate struct {
 	lastOutage map[string]time.Time
 	// lastStats holds each member's last response.
 	lastStats map[string]autopilot.ServerStats
+	// leaving holds whether each member reported in its last response that it is leaving.
+	leaving map[string]bool
 	// order lists the members in configuration order, which is the order in which they joined.
 	order []string
 	// tolerance is the failure tolerance that NotifyState last saw. It is negative at first.
@@ -85,6 +89,7 @@ func (v *voterJob) run(ctx context.Context, l Leadership) error {
 		lastContact: map[string]time.Time{},
 		lastOutage:  map[string]time.Time{},
 		lastStats:   map[string]autopilot.ServerStats{},
+		leaving:     map[string]bool{},
 		tolerance:   -1,
 	}
 	p.report = func() {
@@ -108,7 +113,9 @@ func (v *voterJob) run(ctx context.Context, l Leadership) error {
 // AutopilotConfig returns autopilot's settings. It is called before every evaluation.
 func (d *autopilotDelegate) AutopilotConfig() *autopilot.Config {
 	c := d.cfg
+	_, index := d.roster.committedConfiguration()
 	return &autopilot.Config{
+		Ext:                index, // see GetStateExt
 		CleanupDeadServers: true,
 		// This covers several heartbeats, so that a busy machine is not mistaken for a dead one.
 		LastContactThreshold: max(c.scaleTimeout(2*raftTimeout), 2*raftTimeout),
@@ -154,6 +161,7 @@ func (d *autopilotDelegate) syncMembers(c raft.Configuration) {
 	}
 	d.lastContact = lastContact
 	maps.DeleteFunc(d.lastOutage, func(id string, _ time.Time) bool { return lastContact[id].IsZero() })
+	maps.DeleteFunc(d.leaving, func(id string, _ bool) bool { return lastContact[id].IsZero() })
 	maps.DeleteFunc(d.lastStats, func(id string, _ autopilot.ServerStats) bool { _, member := lastContact[id]; return !member })
 }
 
@@ -165,29 +173,38 @@ func (d *autopilotDelegate) FetchServerStats(
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), healthTimeout)
 	defer cancel()
 	stats := make(map[raft.ServerID]*autopilot.ServerStats, len(servers))
+	var absent []string
 	var mu sync.Mutex
 	var wg sync.WaitGroup
 	for id := range servers {
 		wg.Go(func() {
-			s := d.fetchStats(ctx, string(id))
+			s, responded := d.fetchStats(ctx, string(id))
 			mu.Lock()
 			defer mu.Unlock()
 			stats[id] = s
+			if !responded {
+				absent = append(absent, string(id))
+			}
 		})
 	}
 	wg.Wait()
+	if d.health.absences.update(absent) {
+		d.mu.Lock()
+		defer d.mu.Unlock()
+		clear(d.lastStats) // the next round must send the change to idle members too
+	}
 	return stats
 }
 
 // fetchStats returns one member's statistics. LastContact is negative if the member does not respond, which autopilot
 // treats as unhealthy.
-func (d *autopilotDelegate) fetchStats(ctx context.Context, id string) *autopilot.ServerStats {
+func (d *autopilotDelegate) fetchStats(ctx context.Context, id string) (stats *autopilot.ServerStats, responded bool) {
 	if s := d.cachedStats(id); s != nil {
-		return s
+		return s, true
 	}
 	h, err := d.health.fetch(ctx, id)
 	if err != nil {
-		return &autopilot.ServerStats{LastContact: -1}
+		return &autopilot.ServerStats{LastContact: -1}, false
 	}
 	// A voter needs the log, and a node that serves requests must also have applied it.
 	s := autopilot.ServerStats{
@@ -198,13 +215,14 @@ func (d *autopilotDelegate) fetchStats(ctx context.Context, id string) *autopilo
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.lastContact[id], d.lastStats[id] = time.Now(), s
-	return &s
+	d.leaving[id] = h.GetLeaving()
+	return &s, true
 }
 
 // cachedStats returns the previous statistics of a member that was fully caught up and responds to heartbeats, if nothing
 // was written since. It returns nil if the member must be queried.
 func (d *autopilotDelegate) cachedStats(id string) *autopilot.ServerStats {
-	if d.host == nil || id == d.id {
+	if d.host == nil || id == d.id || d.isLeaving(id) {
 		return nil
 	}
 	lastContact := d.host.Raft().Heard(d.term, id)
@@ -216,6 +234,13 @@ func (d *autopilotDelegate) cachedStats(id string) *autopilot.ServerStats {
 	}
 	d.lastContact[id], s.LastContact = lastContact, time.Since(lastContact)
 	return &s
+}
+
+// isLeaving reports whether the member has asked to leave the cluster.
+func (d *autopilotDelegate) isLeaving(id string) bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.leaving[id]
 }
 
 // sinceContact returns the time since a member last responded.
@@ -285,8 +310,9 @@ func (d *autopilotDelegate) candidates(s *autopilot.State) []candidate {
 			voter:      m.HasVotingRights(),
 			leader:     m.State == autopilot.RaftLeader,
 			healthy:    m.Health.Healthy,
-			ready:      m.Health.IsStable(now, wait),
+			ready:      m.Health.IsStable(now, wait) && !d.isLeaving(string(id)),
 			dead:       d.isDead(string(id)),
+			expired:    d.isDead(string(id)) && d.health.absences.exceeds(string(id), d.cfg.DeadForget),
 			superseded: d.supersededBy(string(id)) != "",
 			since:      m.Health.StableSince,
 		})

@@ -144,17 +144,25 @@ func (n *Node) Remove(ctx context.Context, node string, force, dryRun bool, by *
 // this node could still win the election.
 func (n *Node) StepDown(ctx context.Context) error { return n.transfer.stepDown(ctx) }
 
-// MayLeave returns an error if this node may not leave the cluster now.
+// MayLeave returns an error if this node may not leave the cluster now. Unlike PrepareLeave, it changes nothing.
 func (n *Node) MayLeave(ctx context.Context, force bool, by *metav1.Envelope) error {
-	if n.dir.currentIdentity().ClusterID == "" {
-		return meta.Refuse(preconditionKind, metav1.Noun_NOUN_CLUSTER, "this node has not joined a cluster yet: just stop it")
+	if err := n.checkJoined(); err != nil {
+		return err
 	}
 	_, err := n.Remove(ctx, n.id, force, true, by)
 	return err
 }
 
+// checkJoined returns an error if the node has no cluster that it could leave.
+func (n *Node) checkJoined() error {
+	if n.dir.currentIdentity().ClusterID == "" {
+		return meta.Refuse(preconditionKind, metav1.Noun_NOUN_CLUSTER, "this node has not joined a cluster yet: just stop it")
+	}
+	return nil
+}
+
 // Leave asks the leader to remove this node, and marks the data directory so that it cannot be started again. Call it
-// after StepDown, when no more requests are served, and stop Run afterwards. After an error, the node is still a member.
+// after PrepareLeave, when no more requests are served, and stop Run afterwards. After an error, the node is still a member.
 func (n *Node) Leave(ctx context.Context, force bool, by *metav1.Envelope) error {
 	return n.membership.leave(ctx, force, by)
 }

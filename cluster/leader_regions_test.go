@@ -39,6 +39,9 @@ func TestVotersAreChosenByRegion(t *testing.T) {
 		{"lvvs", "aaab", 3, "", "", "one of two regions always has the majority"},
 		{"lvvss", "aabc-", 3, "", "", "a node has no region"},
 		{"lvvssn", "abcaa-", 5, "", "", "a joining node has not registered its region yet"},
+		{"lvvee", "aabcc", 5, "", "e4 e3", "the votes of an unreachable region expire"},
+		{"lvvve", "aabcb", 5, "", "e4", "shrinking keeps a vote in each region"},
+		{"lvvue", "aabcb", 5, "", "", "and waits for the only voter of a region"},
 		{"lss", "abc", 1, "", "", "one voter"},
 	} {
 		promote, demote := chooseVoters(parseRegionalCandidates(c.members, c.regions), c.limit)
@@ -68,7 +71,7 @@ func TestPlacementConvergesAndKeepsTheQuorum(t *testing.T) {
 	for range 20000 {
 		kinds, regions := []byte("l"), []byte("a")
 		for range 2 + random.IntN(10) {
-			kinds, regions = append(kinds, "vvvvsssuddnx"[random.IntN(12)]), append(regions, "aaabbccd"[random.IntN(8)])
+			kinds, regions = append(kinds, "vvvvsssudenx"[random.IntN(12)]), append(regions, "aaabbccd"[random.IntN(8)])
 		}
 		members, limit := parseRegionalCandidates(string(kinds), string(regions)), 3+2*random.IntN(4)
 		name := fmt.Sprintf("%s in %s, limit %d", kinds, regions, limit)

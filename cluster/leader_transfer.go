@@ -81,8 +81,8 @@ func (t *leadershipTransfer) startToBest(ctx context.Context) raft.Future {
 	return t.startTo(id)
 }
 
-// bestTarget returns the responding voter with the longest log, preferring voters with free disk space. low is true if
-// none has space. Raft's own choice would consider only the log.
+// bestTarget returns the responding voter with the longest log, preferring voters with free disk space, and then those that are not
+// leaving. low is true if none has space. Raft's own choice would consider only the log.
 func (t *leadershipTransfer) bestTarget(ctx context.Context) (id raft.ServerID, low bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, t.cfg.scaleTimeout(raftTimeout)/2) // as long as the TimeoutNow RPC of the transfer may take
 	defer cancel()
@@ -117,6 +117,9 @@ func (t *leadershipTransfer) bestTarget(ctx context.Context) (id raft.ServerID, 
 func isBetterTarget(a, b *clusterv1.TermResponse) bool {
 	if a.GetLowOnSpace() != b.GetLowOnSpace() {
 		return b.GetLowOnSpace()
+	}
+	if a.GetLeaving() != b.GetLeaving() {
+		return b.GetLeaving()
 	}
 	return a.GetLastLog() > b.GetLastLog()
 }

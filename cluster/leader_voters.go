@@ -10,6 +10,9 @@ import (
 	autopilot "github.com/hashicorp/raft-autopilot"
 )
 
+// minTolerantVoters is the smallest number of voters that tolerates a failure.
+const minTolerantVoters = 3
+
 // candidate describes a member for chooseVoters.
 type candidate struct {
 	id            string
@@ -18,10 +21,12 @@ type candidate struct {
 	region string
 	// healthy is true if the member responds, has contact with the leader and keeps up with the log.
 	healthy bool
-	// ready is true if the member has been healthy long enough to be promoted.
+	// ready is true if the member has been healthy long enough to be promoted, and is not leaving.
 	ready bool
 	// dead is true if the member has been unreachable long enough to be replaced as a voter.
 	dead bool
+	// expired is true if the member is dead, and has been unreachable for Config.DeadForget.
+	expired bool
 	// superseded is true if a node with the same name has replaced the member, which will never return.
 	superseded bool
 	// since is when healthy last changed.
@@ -32,10 +37,10 @@ type candidate struct {
 //
 //   - The number of voters is odd: a fourth voter tolerates no more failures than three, and makes commits more
 //     expensive. Two voters are the exception, because their acknowledged writes survive the loss of either disk.
-//   - The order of preference is the leader, live voters, ready non-voters, and dead voters. A dead voter is therefore
-//     demoted only in favor of a ready node, or to make the number odd.
-//   - A superseded voter is not counted if there are three other candidates. Otherwise an even number of nodes would keep
-//     it as a voter forever, to make their number odd.
+//   - The order of preference is the leader, live voters, ready non-voters, and dead voters. Until it expires, a dead voter is
+//     therefore demoted only in favor of a ready node, or to make the number odd.
+//   - An expired or superseded voter is not counted if there are three other candidates. Otherwise it would keep its vote
+//     forever, and a cluster that was scaled in would need all its remaining nodes.
 //   - At most a minority of the voters is demoted in one pass.
 //   - If the votes can be placed so that no region has a majority, that placement takes precedence (see placeVoters). It is
 //     postponed while a voter is unhealthy but not dead.
@@ -46,25 +51,27 @@ func chooseVoters(members []candidate, limit int) (promote, demote []string) {
 	slices.SortFunc(eligible, func(a, b candidate) int {
 		return cmp.Or(cmp.Compare(a.rank(), b.rank()), a.since.Compare(b.since), cmp.Compare(a.id, b.id))
 	})
-	voting, superseded := 0, 0
+	placed := placeVoters(eligible, limit)
+	voting, gone := 0, 0
 	for _, c := range eligible {
 		if c.voter {
 			voting++
 		}
-		if c.superseded {
-			superseded++
+		// Shrinking could demote the healthy voters that a postponed placement needs.
+		if c.superseded || (c.expired && placed == nil) {
+			gone++
 		}
 	}
-	if placed := placeVoters(eligible, limit); placed != nil {
+	if placed != nil {
 		if !slices.ContainsFunc(eligible, func(c candidate) bool { return !c.healthy && !c.dead }) {
 			return stepToPlacement(eligible, placed)
 		}
 		limit = min(limit, max(voting, len(placed))) // further voters would give a region the majority
 	}
-	if len(eligible)-superseded < 3 {
-		superseded = 0
+	if len(eligible)-gone < minTolerantVoters {
+		gone = 0
 	}
-	seats := usefulVoters(min(limit, len(eligible)-superseded))
+	seats := usefulVoters(min(limit, len(eligible)-gone))
 	for _, c := range eligible[:seats] {
 		if !c.voter {
 			promote = append(promote, c.id)
@@ -97,8 +104,10 @@ func (c candidate) rank() int {
 		return 2 // it may only be restarting
 	case !c.voter:
 		return 3
-	default:
+	case !c.expired:
 		return 4
+	default:
+		return 5
 	}
 }
 
@@ -106,7 +115,9 @@ func (c candidate) rank() int {
 type promoter struct{ delegate *autopilotDelegate }
 
 func (promoter) GetServerExt(*autopilot.Config, *autopilot.ServerState) any { return nil }
-func (promoter) GetStateExt(*autopilot.Config, *autopilot.State) any        { return nil }
+
+// GetStateExt labels a state with the index that the configuration had before the members were queried.
+func (promoter) GetStateExt(c *autopilot.Config, _ *autopilot.State) any { return c.Ext }
 
 // GetNodeTypes marks every member as a potential voter.
 func (promoter) GetNodeTypes(_ *autopilot.Config, s *autopilot.State) map[raft.ServerID]autopilot.NodeType {
@@ -121,6 +132,8 @@ func (promoter) IsPotentialVoter(t autopilot.NodeType) bool { return t == autopi
 
 func (p promoter) CalculatePromotionsAndDemotions(_ *autopilot.Config, s *autopilot.State) autopilot.RaftChanges {
 	p.delegate.report()
+	index, _ := s.Ext.(uint64)
+	p.delegate.plannedAt.Store(index)
 	var changes autopilot.RaftChanges
 	promote, demote := chooseVoters(p.delegate.candidates(s), p.delegate.cfg.Voters)
 	for _, id := range promote {
@@ -165,21 +178,24 @@ func (r autopilotRaft) DemoteVoter(id raft.ServerID, _ uint64, _ time.Duration) 
 	})
 }
 
-// changeSuffrage promotes or demotes a member, excluding other membership changes, and waits for the result. Raft rejects
-// the change if the configuration differs from the one that was checked.
+// changeSuffrage promotes or demotes a member, excluding other membership changes, and waits for the result. It does nothing
+// if another component has changed the configuration since autopilot queried the members. After a leave, an outdated plan could
+// promote the leaving node, or demote one of the last three voters.
 func (r autopilotRaft) changeSuffrage(
 	id raft.ServerID, from raft.ServerSuffrage, message string, submit func(index uint64) raft.IndexFuture,
 ) raft.IndexFuture {
 	defer r.removal.lockChanges()()
 	config, index := r.roster.committedConfiguration()
-	if s, member := suffrageOf(config, string(id)); !member || s != from {
+	if s, member := suffrageOf(config, string(id)); !member || s != from || index != r.plannedAt.Load() {
 		return noopFuture{}
 	}
 	r.log.Info(message, "member", id)
 	f := submit(index)
 	if err := f.Error(); err != nil { // autopilot reads the error again
 		r.changeErr.Store(new(fmt.Errorf("change the vote of member %s: %w", id, err)))
+		return f
 	}
+	r.plannedAt.Store(f.Index())
 	return f
 }
 

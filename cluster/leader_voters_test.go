@@ -10,16 +10,17 @@ import (
 )
 
 // parseCandidates parses one member per letter: l is the leader, v a healthy voter, u an unhealthy voter, d a dead voter,
-// s a ready non-voter, n a non-voter that is not ready, and x a dead non-voter.
+// e an expired voter, s a ready non-voter, n a non-voter that is not ready, and x a dead non-voter.
 func parseCandidates(text string) []candidate {
 	var all []candidate
 	for i, kind := range text {
 		c := candidate{id: fmt.Sprintf("%c%d", kind, i), since: time.Unix(int64(i), 0)}
 		c.leader = kind == 'l'
-		c.voter = strings.ContainsRune("lvud", kind)
+		c.voter = strings.ContainsRune("lvude", kind)
 		c.healthy = strings.ContainsRune("lvs", kind)
 		c.ready = strings.ContainsRune("lvs", kind)
-		c.dead = strings.ContainsRune("dx", kind)
+		c.dead = strings.ContainsRune("dex", kind)
+		c.expired = kind == 'e'
 		all = append(all, c)
 	}
 	return all
@@ -51,6 +52,14 @@ func TestVotersAreChosen(t *testing.T) {
 		{"lvvdds", 5, "s5", "d4", "one stands by for one"},
 		{"lvvddss", 5, "s5 s6", "d3 d4", "two for two"},
 		{"lvvd", 5, "", "d3", "an even number with a dead one becomes odd"},
+		{"lvvee", 5, "", "e3 e4", "five shrink to three"},
+		{"lvvve", 5, "", "e4 v3", "four remain, and one of them stands by"},
+		{"lvved", 5, "", "d4 e3", "a dead voter is demoted before a healthy one"},
+		{"lvvves", 5, "s5", "e4", "a replacement keeps five"},
+		{"lve", 5, "", "", "never below three"},
+		{"lvvvvve", 7, "", "e6 v5", "seven shrink to five"},
+		{"lvvveed", 7, "", "e4 e5", "the expired voters first"},
+		{"lvvveee", 7, "", "e4 e5 e6", "the healthy fourth voter follows in the next pass"},
 		{"lvvvv", 3, "", "v3 v4", "fewer are wanted"},
 		{"lvvvvvvvv", 3, "", "v5 v6 v7 v8", "at most a minority in one pass"},
 		{"vvl", 1, "", "v1", "one at a time, and never the leader"},
@@ -69,7 +78,7 @@ func TestChoosingVotersNeverCostsTheQuorum(t *testing.T) {
 	for range 20_000 {
 		text := "l"
 		for range rng.IntN(9) {
-			text += string("vvvudssnx"[rng.IntN(9)])
+			text += string("vvvudessnx"[rng.IntN(10)])
 		}
 		most := 1 + 2*rng.IntN(3)
 		members := parseCandidates(text)

@@ -51,7 +51,7 @@ func TestHealthFallsBackForPreviousRelease(t *testing.T) {
 		"the previous release":                  {member: fakeMember{health: unknown}, index: 22, applied: 21, term: 4, terms: 1},
 		"the previous release, lost in between": {member: fakeMember{health: unknown, term: down}, terms: 1, err: codes.Unavailable},
 	} {
-		h, err := fetchHealth(t.Context(), &c.member)
+		h, err := fetchHealth(t.Context(), &c.member, &clusterv1.HealthRequest{})
 		if status.Code(err) != c.err || h.GetLastLog() != c.index || h.GetApplied() != c.applied || h.GetLastLogTerm() != c.term || h.GetLastContact() != c.contact {
 			t.Errorf("%s: %v, %v", name, h, err)
 		}

@@ -141,6 +141,9 @@ func (j *joinReadiness) memberViews(ctx context.Context) ([]memberView, uint64) 
 	for _, s := range config.Servers {
 		id := string(s.ID)
 		m := byID[id]
+		if m.leaving && s.Suffrage != raft.Voter {
+			continue // it will not be promoted
+		}
 		all = append(all, memberView{
 			id:      id,
 			name:    m.GetName(),

@@ -38,40 +38,59 @@ func (r *removal) lockChanges() (unlock func()) {
 	return func() { <-r.changing }
 }
 
-// removeOnLeader implements Node.Remove on the leader.
-func (r *removal) removeOnLeader(ctx context.Context, node string, force, dryRun bool, by *metav1.Envelope) (string, error) {
+// removeOnLeader implements Node.Remove and Node.PrepareLeave on the leader.
+func (r *removal) removeOnLeader(ctx context.Context, req *clusterv1.RemoveRequest) (string, error) {
+	// Each change must be checked against the result of the previous one.
+	defer r.lockChanges()()
 	if r.term.opened.Load() == nil {
 		return "", refusal.Unavailable("node %s is not the leader, or was only just elected", r.id)
 	}
-	id, err := r.roster.lookupID(node)
+	id, err := r.roster.lookupID(req.GetNode())
 	if err != nil {
 		return "", err
 	}
-	// Each change must be checked against the result of the previous one.
-	defer r.lockChanges()()
-	spare, err := r.plan(ctx, r.raft.configuration().Servers, id, force)
-	if err != nil || dryRun {
+	spare, err := r.plan(ctx, r.raft.configuration().Servers, id, req.GetForce())
+	checkOnly := req.GetDryRun() && !req.GetDemote()
+	if err != nil || checkOnly {
 		return id, err
 	}
-	if id == r.id {
-		// A leader does not remove itself. Until the entry is committed, it would lead a cluster that it is not a member
-		// of.
-		if err := r.transfer.stepDown(ctx); err != nil {
-			return "", refusal.Unavailable("the leader cannot be removed until another node is the leader: %v", err)
-		}
-		return "", refusal.Unavailable("node %s transferred leadership so that it can be removed", r.id)
+	if err := r.handOver(ctx, id, spare); err != nil {
+		return "", err
 	}
-	if spare != "" {
+	actor := req.GetEnvelope().GetActor().GetName()
+	if req.GetDemote() {
+		// A non-voter is demoted too: the entry confirms this node's leadership, and cancels a promotion that autopilot has planned.
+		if err := r.raft.current().DemoteVoter(raft.ServerID(id), 0, configChangeTimeout).Error(); err != nil {
+			return "", refusal.Unavailable("the leave of node %s was not approved: %v", id, err)
+		}
+		r.log.Info("approved a leave; the member does not vote", "member", id, "by", actor, "forced", req.GetForce())
+		return id, nil
+	}
+	if err := r.removeMember(ctx, id, req.GetEnvelope()); err != nil {
+		return "", err
+	}
+	r.log.Info("removed a member", "member", id, "by", actor, "forced", req.GetForce())
+	return id, nil
+}
+
+// handOver promotes spare, if it is not empty, to replace the member id. If that member is this node, handOver transfers leadership and
+// returns KIND_UNAVAILABLE, so that the caller retries with the new leader. A leader does not remove itself: until the entry is
+// committed, it would lead a cluster that it is not a member of.
+func (r *removal) handOver(ctx context.Context, id, spare string) error {
+	successorPromotes := id == r.id && len(voters(r.raft.configuration())) > 1
+	if spare != "" && !successorPromotes {
 		if err := r.raft.current().AddVoter(raft.ServerID(spare), raft.ServerAddress(spare), 0, configChangeTimeout).Error(); err != nil {
-			return "", refusal.Unavailable("node %s could not be promoted to replace voter %s: %v", spare, id, err)
+			return refusal.Unavailable("node %s could not be promoted to replace voter %s: %v", spare, id, err)
 		}
 		r.log.Info("promoted a node to voter", "voter", spare, "instead_of", id)
 	}
-	if err := r.removeMember(ctx, id, by); err != nil {
-		return "", err
+	if id != r.id {
+		return nil
 	}
-	r.log.Info("removed a member", "member", id, "by", by.GetActor().GetName(), "forced", force)
-	return id, nil
+	if err := r.transfer.stepDown(ctx); err != nil {
+		return refusal.Unavailable("the leader cannot be removed until another node is the leader: %v", err)
+	}
+	return refusal.Unavailable("node %s transferred leadership so that it can be removed", r.id)
 }
 
 // plan checks that the member can be removed safely. It returns a healthy non-voter to promote first, if there is one,
@@ -135,7 +154,8 @@ func checkRemoval(id string, before, left, healthy int, force bool) error {
 	return nil
 }
 
-// healthyMembers reports for each member whether it responds and keeps up with the log.
+// healthyMembers reports for each member whether it responds and keeps up with the log. A non-voter that is leaving is reported as
+// unhealthy, because it cannot replace a voter.
 func (r *removal) healthyMembers(ctx context.Context, servers []raft.Server) map[string]bool {
 	ctx, cancel := context.WithTimeout(ctx, healthTimeout)
 	defer cancel()
@@ -146,9 +166,10 @@ func (r *removal) healthyMembers(ctx context.Context, servers []raft.Server) map
 	for _, s := range servers {
 		wg.Go(func() {
 			h, err := r.health.fetch(ctx, string(s.ID))
+			departing := h.GetLeaving() && s.Suffrage != raft.Voter
 			mu.Lock()
 			defer mu.Unlock()
-			healthy[string(s.ID)] = err == nil && h.GetApplied()+maxHealthyLag >= applied
+			healthy[string(s.ID)] = err == nil && !departing && h.GetApplied()+maxHealthyLag >= applied
 		})
 	}
 	wg.Wait()
@@ -164,7 +185,7 @@ func (r *removal) remove(ctx context.Context, node string, force, dryRun bool, b
 	ctx, cancel := context.WithTimeout(ctx, leaderCallTimeout)
 	defer cancel()
 	return r.removeWith(ctx, node, dryRun, func(node string, dryRun bool) (string, error) {
-		return r.sendToLeader(ctx, node, force, dryRun, by)
+		return r.sendToLeader(ctx, &clusterv1.RemoveRequest{Node: node, Force: force, DryRun: dryRun, Envelope: by})
 	})
 }
 
@@ -192,12 +213,12 @@ func (r *removal) removeWith(
 	return id, nil
 }
 
-// sendToLeader runs one removal or dry run on the leader.
-func (r *removal) sendToLeader(ctx context.Context, node string, force, dryRun bool, by *metav1.Envelope) (string, error) {
+// sendToLeader runs one request on the leader.
+func (r *removal) sendToLeader(ctx context.Context, req *clusterv1.RemoveRequest) (string, error) {
 	return callLeader(ctx, r.leaderCalls,
-		func(ctx context.Context) (string, error) { return r.removeOnLeader(ctx, node, force, dryRun, by) },
+		func(ctx context.Context) (string, error) { return r.removeOnLeader(ctx, req) },
 		func(ctx context.Context, leader clusterv1.NodeServiceClient) (string, error) {
-			a, err := leader.Remove(ctx, &clusterv1.RemoveRequest{Node: node, Force: force, DryRun: dryRun, Envelope: by})
+			a, err := leader.Remove(ctx, req)
 			return a.GetId(), err
 		})
 }

@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -121,14 +122,21 @@ type memberHealth struct {
 	elections *elections
 	space     func() disk.Figures
 	peers     *peers
+	absences  absences
+	// leaves counts this node's pending and approved requests to leave.
+	leaves atomic.Int32
 }
+
+// isLeaving reports whether this node has asked to leave the cluster, and was not rejected.
+func (h *memberHealth) isLeaving() bool { return h.leaves.Load() > 0 }
 
 // local returns this node's health.
 func (h *memberHealth) local() *clusterv1.HealthResponse {
 	r, space := h.raft.current(), h.space()
 	term, _ := strconv.ParseUint(r.Stats()["last_log_term"], 10, 64) // Raft always reports a number
 	resp := &clusterv1.HealthResponse{LastLog: r.LastIndex(), LastLogTerm: term, Applied: h.applied(), LastContact: -1,
-		Elections: h.elections.toWire(time.Now()), DiskSize: space.Size, DiskFree: space.Free, LowOnSpace: space.Level != disk.Roomy}
+		Elections: h.elections.toWire(time.Now()), DiskSize: space.Size, DiskFree: space.Free, LowOnSpace: space.Level != disk.Roomy,
+		Leaving: h.isLeaving()}
 	if r.State() == raft.Leader {
 		resp.LastContact = 0
 	} else if at := r.LastContact(); !at.IsZero() {
@@ -146,12 +154,16 @@ func (h *memberHealth) fetch(ctx context.Context, id string) (*clusterv1.HealthR
 	if err != nil {
 		return nil, err
 	}
-	return fetchHealth(ctx, peer)
+	req := &clusterv1.HealthRequest{}
+	if _, leads := h.raft.isLeader(); leads {
+		req.Absences = h.absences.toWire()
+	}
+	return fetchHealth(ctx, peer, req)
 }
 
 // fetchHealth returns a peer's health. It falls back to the Term RPC if the peer does not implement Health.
-func fetchHealth(ctx context.Context, peer clusterv1.NodeServiceClient) (*clusterv1.HealthResponse, error) {
-	h, err := peer.Health(ctx, &clusterv1.HealthRequest{})
+func fetchHealth(ctx context.Context, peer clusterv1.NodeServiceClient, req *clusterv1.HealthRequest) (*clusterv1.HealthResponse, error) {
+	h, err := peer.Health(ctx, req)
 	if status.Code(err) != codes.Unimplemented {
 		return h, err
 	}
@@ -201,6 +213,7 @@ func (h *memberHealth) fillMember(ctx context.Context, m *Member) {
 		return
 	}
 	m.elections = electionsOf(m.GetId(), resp, time.Now())
+	m.leaving = resp.GetLeaving()
 	m.Reachable, m.Applied, m.Heard = true, resp.GetApplied(), time.Duration(resp.GetLastContact())
 	m.DiskSize, m.DiskFree, m.LowOnSpace = resp.GetDiskSize(), resp.GetDiskFree(), resp.GetLowOnSpace()
 	if m.GetId() != h.id {

@@ -657,6 +657,8 @@ func TestStaleAutopilotDecisionDoesNotRestoreMember(t *testing.T) {
 			t.Fatal(err)
 		}
 		late := autopilotRaft{leader.voterJob}
+		_, index := leader.roster.committedConfiguration()
+		late.plannedAt.Store(index)
 		if err := late.AddVoter(raftID(followers[0]), raftAddress(followers[0]), 0, 0).Error(); err != nil {
 			t.Error(err)
 		}

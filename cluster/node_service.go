@@ -64,6 +64,7 @@ func (s *service) Term(context.Context, *clusterv1.TermRequest) (*clusterv1.Term
 		Applied:    s.applied(),
 		LastLog:    r.LastIndex(),
 		LowOnSpace: s.space.Low() != nil,
+		Leaving:    s.health.isLeaving(),
 	}, nil
 }
 
@@ -109,7 +110,10 @@ func (s *service) Join(ctx context.Context, r *clusterv1.JoinRequest) (*clusterv
 }
 
 // Health returns the statistics from which the leader evaluates this node's health.
-func (s *service) Health(context.Context, *clusterv1.HealthRequest) (*clusterv1.HealthResponse, error) {
+func (s *service) Health(_ context.Context, r *clusterv1.HealthRequest) (*clusterv1.HealthResponse, error) {
+	if r.GetAbsences() != nil {
+		s.health.absences.replace(r.GetAbsences())
+	}
 	return s.health.local(), nil
 }
 
@@ -121,7 +125,7 @@ func (s *service) Membership(ctx context.Context, _ *clusterv1.MembershipRequest
 
 // Remove removes a member. This node must be the leader.
 func (s *service) Remove(ctx context.Context, r *clusterv1.RemoveRequest) (*clusterv1.RemoveResponse, error) {
-	id, err := s.removal.removeOnLeader(ctx, r.GetNode(), r.GetForce(), r.GetDryRun(), r.GetEnvelope())
+	id, err := s.removal.removeOnLeader(ctx, r)
 	return &clusterv1.RemoveResponse{Id: id}, refusal.ToStatus(err)
 }
 

@@ -66,6 +66,8 @@ type Member struct {
 	DiskSize, DiskFree int64
 	LowOnSpace         bool
 	elections          []Election
+	// leaving is true if the member has asked to leave the cluster.
+	leaving bool
 }
 
 // Status queries every member, for at most half a second. Members that do not respond are listed as unreachable.

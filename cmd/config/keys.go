@@ -396,8 +396,8 @@ func clusterKeys(c *Config, h Host) []key {
 			formerly: "cluster.dead.forget",
 			into:     duration{&n.DeadForget, time.Second, 365 * day},
 			def:      "72h",
-			doc: "How long a non-voting node can be unreachable before it is permanently removed from the cluster. " +
-				"At least cluster.dead.replace.",
+			doc: "How long a node can be unreachable before it loses its vote and is permanently removed from the cluster. " +
+				"The last three voters are not removed. At least cluster.dead.replace.",
 		},
 		{
 			path: "cluster.upgrade",

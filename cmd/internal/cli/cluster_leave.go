@@ -18,11 +18,12 @@ func newClusterLeave(a *app) *cobra.Command {
 	var force bool
 	cmd := &cobra.Command{
 		Use: "leave", Short: "Remove the local node from the cluster permanently and stop it",
-		Long: "Remove the local node from the cluster permanently. The node reports that it is not ready, waits for running\n" +
-			"requests (http.draintimeout), transfers leadership, leaves, and exits with code 0. Empty its data directory before\n" +
+		Long: "Remove the local node from the cluster permanently. When the leader has approved, the node reports that it is not\n" +
+			"ready, waits for running requests (http.draintimeout), leaves, and exits with code 0. Empty its data directory before\n" +
 			"you join it as a new node. To stop a node temporarily, send SIGTERM instead.\n\n" +
-			"The command fails if the cluster would lose its quorum, or would no longer tolerate a node failure. Add another\n" +
-			"node first (`pontoon status --wait 10m --tolerance 1`), or use --force. The last voter cannot leave.",
+			"The command fails if the cluster would lose its quorum, or would no longer tolerate a node failure. The node then\n" +
+			"keeps serving. Add another node first (`pontoon status --wait 10m --tolerance 1`), or use --force. The last voter\n" +
+			"cannot leave.",
 		Example: "  pontoon cluster leave --dry-run\n  pontoon cluster leave --yes",
 		Args:    exactArgs(0),
 		RunE: func(cmd *cobra.Command, _ []string) error {

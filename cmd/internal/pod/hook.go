@@ -63,9 +63,9 @@ func (h hook) run(ctx context.Context, wait time.Duration) error {
 		case next.action == remove:
 			_, rejected = withTimeout(ctx, requestTimeout, node.RemoveMember, &adminv1.RemoveMemberRequest{Node: next.member})
 		case next.action == leave:
-			_, rejected = withTimeout(ctx, requestTimeout, node.LeaveCluster, &adminv1.LeaveClusterRequest{DryRun: true})
+			_, rejected = withTimeout(ctx, leaveTimeout, node.LeaveCluster, &adminv1.LeaveClusterRequest{})
 			if rejected == nil {
-				return forceLeave(ctx, node)
+				return nil
 			}
 		}
 		if !time.Now().Before(end) {

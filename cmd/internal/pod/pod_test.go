@@ -90,6 +90,27 @@ func TestHookWithoutNodeEndsAfterConfirmationOrTimeout(t *testing.T) {
 	})
 }
 
+// rejectedNode is a node whose leave passes a dry run, but is approved only with force.
+type rejectedNode struct{ runningNode }
+
+func (rejectedNode) LeaveCluster(_ context.Context, req *adminv1.LeaveClusterRequest) (*adminv1.LeaveClusterResponse, error) {
+	if !req.GetDryRun() && !req.GetForce() {
+		return nil, errors.New("another node has just left")
+	}
+	return &adminv1.LeaveClusterResponse{}, nil
+}
+
+func TestHookForcesALeaveOnlyAfterItsWait(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := hook{set: "p", out: io.Discard, log: slog.New(slog.DiscardHandler), replicas: func(context.Context) (int, error) { return 3, nil },
+			node: rejectedNode{runningNode{status: statusOf("vvvvv", 4, 2)}}}
+		begun := time.Now()
+		if err := h.run(t.Context(), time.Minute); err != nil || time.Since(begun) != time.Minute {
+			t.Errorf("after %v: %v", time.Since(begun), err)
+		}
+	})
+}
+
 func TestUnknownReplicaCountFailsOnlyAPodThatMayHaveToLeave(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		for c, fails := range map[struct{ code, ordinal int }]bool{{401, 4}: false, {404, 4}: false, {403, 4}: true, {500, 3}: true, {403, 2}: false} {

@@ -19,7 +19,7 @@ const leaveTimeout = 30 * time.Second
 
 // departure coordinates this node's leaving the cluster. The first request starts it, and all requests get its result.
 //
-//	LeaveCluster ─► drain, step down ─► remove the member, mark the data directory ─► respond ─► stop
+//	LeaveCluster ─► the leader approves ─► drain ─► remove the member, mark the data directory ─► respond ─► stop
 type departure struct {
 	once *sync.Once
 	// requested is closed by the first request. done is closed when leaving has succeeded or failed.
@@ -74,9 +74,13 @@ func (r *registry) Remove(ctx context.Context, node string, force, dryRun bool, 
 	return r.node.Remove(ctx, node, force, dryRun, by)
 }
 
-// Leave implements admin.Membership. The node drains as on SIGTERM, is removed from the cluster, and stops.
+// Leave implements admin.Membership. If the leader approves, the node drains as on SIGTERM, is removed from the cluster, and
+// stops, even if the caller disconnects. Otherwise it keeps serving.
 func (r *registry) Leave(ctx context.Context, force, dryRun bool, by *metav1.Envelope) (string, error) {
-	if err := r.node.MayLeave(ctx, force, by); err != nil || dryRun {
+	if dryRun {
+		return r.node.ID(), r.node.MayLeave(ctx, force, by)
+	}
+	if err := r.node.PrepareLeave(ctx, force, by); err != nil {
 		return r.node.ID(), err
 	}
 	r.log.Info("an operator is removing this node from the cluster", "by", by.GetActor().GetName(), "forced", force)

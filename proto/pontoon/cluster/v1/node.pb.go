@@ -340,7 +340,9 @@ type TermResponse struct {
 	Applied uint64 `protobuf:"varint,2,opt,name=applied,proto3" json:"applied,omitempty"`
 	LastLog uint64 `protobuf:"varint,3,opt,name=last_log,json=lastLog,proto3" json:"last_log,omitempty"`
 	// True if the node is low on disk space, so that leadership must not be transferred to it.
-	LowOnSpace    bool `protobuf:"varint,10,opt,name=low_on_space,json=lowOnSpace,proto3" json:"low_on_space,omitempty"`
+	LowOnSpace bool `protobuf:"varint,10,opt,name=low_on_space,json=lowOnSpace,proto3" json:"low_on_space,omitempty"`
+	// True if the node has asked to leave the cluster, so that another node is preferred as the leader.
+	Leaving       bool `protobuf:"varint,11,opt,name=leaving,proto3" json:"leaving,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -399,6 +401,13 @@ func (x *TermResponse) GetLastLog() uint64 {
 func (x *TermResponse) GetLowOnSpace() bool {
 	if x != nil {
 		return x.LowOnSpace
+	}
+	return false
+}
+
+func (x *TermResponse) GetLeaving() bool {
+	if x != nil {
+		return x.Leaving
 	}
 	return false
 }
@@ -1240,7 +1249,9 @@ func (x *TokenNeed) GetAssumed() bool {
 }
 
 type HealthRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Set only by the leader.
+	Absences      *Absences `protobuf:"bytes,1,opt,name=absences,proto3" json:"absences,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1275,6 +1286,59 @@ func (*HealthRequest) Descriptor() ([]byte, []int) {
 	return file_pontoon_cluster_v1_node_proto_rawDescGZIP(), []int{21}
 }
 
+func (x *HealthRequest) GetAbsences() *Absences {
+	if x != nil {
+		return x.Absences
+	}
+	return nil
+}
+
+// Absences lists the members that do not respond to the leader.
+type Absences struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Nanoseconds for which each member has not responded to any leader, by node ID.
+	Durations     map[string]int64 `protobuf:"bytes,1,rep,name=durations,proto3" json:"durations,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Absences) Reset() {
+	*x = Absences{}
+	mi := &file_pontoon_cluster_v1_node_proto_msgTypes[22]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Absences) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Absences) ProtoMessage() {}
+
+func (x *Absences) ProtoReflect() protoreflect.Message {
+	mi := &file_pontoon_cluster_v1_node_proto_msgTypes[22]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Absences.ProtoReflect.Descriptor instead.
+func (*Absences) Descriptor() ([]byte, []int) {
+	return file_pontoon_cluster_v1_node_proto_rawDescGZIP(), []int{22}
+}
+
+func (x *Absences) GetDurations() map[string]int64 {
+	if x != nil {
+		return x.Durations
+	}
+	return nil
+}
+
 type HealthResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The index and term of the node's last log entry, and its applied index.
@@ -1287,16 +1351,18 @@ type HealthResponse struct {
 	Elections []*Election `protobuf:"bytes,5,rep,name=elections,proto3" json:"elections,omitempty"`
 	// The size and free space of the data directory's file system, in bytes. A size of 0 means unknown. low_on_space is
 	// true if free space is below cluster.disk.minfree.
-	DiskSize      int64 `protobuf:"varint,6,opt,name=disk_size,json=diskSize,proto3" json:"disk_size,omitempty"`
-	DiskFree      int64 `protobuf:"varint,7,opt,name=disk_free,json=diskFree,proto3" json:"disk_free,omitempty"`
-	LowOnSpace    bool  `protobuf:"varint,8,opt,name=low_on_space,json=lowOnSpace,proto3" json:"low_on_space,omitempty"`
+	DiskSize   int64 `protobuf:"varint,6,opt,name=disk_size,json=diskSize,proto3" json:"disk_size,omitempty"`
+	DiskFree   int64 `protobuf:"varint,7,opt,name=disk_free,json=diskFree,proto3" json:"disk_free,omitempty"`
+	LowOnSpace bool  `protobuf:"varint,8,opt,name=low_on_space,json=lowOnSpace,proto3" json:"low_on_space,omitempty"`
+	// True if the node has asked to leave the cluster, so that it must not be promoted.
+	Leaving       bool `protobuf:"varint,9,opt,name=leaving,proto3" json:"leaving,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *HealthResponse) Reset() {
 	*x = HealthResponse{}
-	mi := &file_pontoon_cluster_v1_node_proto_msgTypes[22]
+	mi := &file_pontoon_cluster_v1_node_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1308,7 +1374,7 @@ func (x *HealthResponse) String() string {
 func (*HealthResponse) ProtoMessage() {}
 
 func (x *HealthResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_cluster_v1_node_proto_msgTypes[22]
+	mi := &file_pontoon_cluster_v1_node_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1321,7 +1387,7 @@ func (x *HealthResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HealthResponse.ProtoReflect.Descriptor instead.
 func (*HealthResponse) Descriptor() ([]byte, []int) {
-	return file_pontoon_cluster_v1_node_proto_rawDescGZIP(), []int{22}
+	return file_pontoon_cluster_v1_node_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *HealthResponse) GetLastLog() uint64 {
@@ -1380,6 +1446,13 @@ func (x *HealthResponse) GetLowOnSpace() bool {
 	return false
 }
 
+func (x *HealthResponse) GetLeaving() bool {
+	if x != nil {
+		return x.Leaving
+	}
+	return false
+}
+
 // Election is an election that the node has won.
 type Election struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1396,7 +1469,7 @@ type Election struct {
 
 func (x *Election) Reset() {
 	*x = Election{}
-	mi := &file_pontoon_cluster_v1_node_proto_msgTypes[23]
+	mi := &file_pontoon_cluster_v1_node_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1408,7 +1481,7 @@ func (x *Election) String() string {
 func (*Election) ProtoMessage() {}
 
 func (x *Election) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_cluster_v1_node_proto_msgTypes[23]
+	mi := &file_pontoon_cluster_v1_node_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1421,7 +1494,7 @@ func (x *Election) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Election.ProtoReflect.Descriptor instead.
 func (*Election) Descriptor() ([]byte, []int) {
-	return file_pontoon_cluster_v1_node_proto_rawDescGZIP(), []int{23}
+	return file_pontoon_cluster_v1_node_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Election) GetTerm() uint64 {
@@ -1460,7 +1533,7 @@ type MembershipRequest struct {
 
 func (x *MembershipRequest) Reset() {
 	*x = MembershipRequest{}
-	mi := &file_pontoon_cluster_v1_node_proto_msgTypes[24]
+	mi := &file_pontoon_cluster_v1_node_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1472,7 +1545,7 @@ func (x *MembershipRequest) String() string {
 func (*MembershipRequest) ProtoMessage() {}
 
 func (x *MembershipRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_cluster_v1_node_proto_msgTypes[24]
+	mi := &file_pontoon_cluster_v1_node_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1485,7 +1558,7 @@ func (x *MembershipRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembershipRequest.ProtoReflect.Descriptor instead.
 func (*MembershipRequest) Descriptor() ([]byte, []int) {
-	return file_pontoon_cluster_v1_node_proto_rawDescGZIP(), []int{24}
+	return file_pontoon_cluster_v1_node_proto_rawDescGZIP(), []int{25}
 }
 
 type MembershipResponse struct {
@@ -1498,7 +1571,7 @@ type MembershipResponse struct {
 
 func (x *MembershipResponse) Reset() {
 	*x = MembershipResponse{}
-	mi := &file_pontoon_cluster_v1_node_proto_msgTypes[25]
+	mi := &file_pontoon_cluster_v1_node_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1510,7 +1583,7 @@ func (x *MembershipResponse) String() string {
 func (*MembershipResponse) ProtoMessage() {}
 
 func (x *MembershipResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_cluster_v1_node_proto_msgTypes[25]
+	mi := &file_pontoon_cluster_v1_node_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1523,7 +1596,7 @@ func (x *MembershipResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembershipResponse.ProtoReflect.Descriptor instead.
 func (*MembershipResponse) Descriptor() ([]byte, []int) {
-	return file_pontoon_cluster_v1_node_proto_rawDescGZIP(), []int{25}
+	return file_pontoon_cluster_v1_node_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *MembershipResponse) GetRemoved() bool {
@@ -1542,14 +1615,16 @@ type RemoveRequest struct {
 	// Only validate the request.
 	DryRun bool `protobuf:"varint,3,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
 	// The actor who requests the removal. The envelope's origin is not used.
-	Envelope      *v1.Envelope `protobuf:"bytes,4,opt,name=envelope,proto3" json:"envelope,omitempty"`
+	Envelope *v1.Envelope `protobuf:"bytes,4,opt,name=envelope,proto3" json:"envelope,omitempty"`
+	// With dry_run: if the node may be removed, make it a non-voter. Releases before command version 12 only validate the request.
+	Demote        bool `protobuf:"varint,5,opt,name=demote,proto3" json:"demote,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *RemoveRequest) Reset() {
 	*x = RemoveRequest{}
-	mi := &file_pontoon_cluster_v1_node_proto_msgTypes[26]
+	mi := &file_pontoon_cluster_v1_node_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1561,7 +1636,7 @@ func (x *RemoveRequest) String() string {
 func (*RemoveRequest) ProtoMessage() {}
 
 func (x *RemoveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_cluster_v1_node_proto_msgTypes[26]
+	mi := &file_pontoon_cluster_v1_node_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1574,7 +1649,7 @@ func (x *RemoveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveRequest.ProtoReflect.Descriptor instead.
 func (*RemoveRequest) Descriptor() ([]byte, []int) {
-	return file_pontoon_cluster_v1_node_proto_rawDescGZIP(), []int{26}
+	return file_pontoon_cluster_v1_node_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *RemoveRequest) GetNode() string {
@@ -1605,6 +1680,13 @@ func (x *RemoveRequest) GetEnvelope() *v1.Envelope {
 	return nil
 }
 
+func (x *RemoveRequest) GetDemote() bool {
+	if x != nil {
+		return x.Demote
+	}
+	return false
+}
+
 type RemoveResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The ID of the node that was removed, or would be removed in a dry run.
@@ -1615,7 +1697,7 @@ type RemoveResponse struct {
 
 func (x *RemoveResponse) Reset() {
 	*x = RemoveResponse{}
-	mi := &file_pontoon_cluster_v1_node_proto_msgTypes[27]
+	mi := &file_pontoon_cluster_v1_node_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1627,7 +1709,7 @@ func (x *RemoveResponse) String() string {
 func (*RemoveResponse) ProtoMessage() {}
 
 func (x *RemoveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_cluster_v1_node_proto_msgTypes[27]
+	mi := &file_pontoon_cluster_v1_node_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1640,7 +1722,7 @@ func (x *RemoveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveResponse.ProtoReflect.Descriptor instead.
 func (*RemoveResponse) Descriptor() ([]byte, []int) {
-	return file_pontoon_cluster_v1_node_proto_rawDescGZIP(), []int{27}
+	return file_pontoon_cluster_v1_node_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *RemoveResponse) GetId() string {
@@ -1661,7 +1743,7 @@ type TransferRequest struct {
 
 func (x *TransferRequest) Reset() {
 	*x = TransferRequest{}
-	mi := &file_pontoon_cluster_v1_node_proto_msgTypes[28]
+	mi := &file_pontoon_cluster_v1_node_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1673,7 +1755,7 @@ func (x *TransferRequest) String() string {
 func (*TransferRequest) ProtoMessage() {}
 
 func (x *TransferRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_cluster_v1_node_proto_msgTypes[28]
+	mi := &file_pontoon_cluster_v1_node_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1686,7 +1768,7 @@ func (x *TransferRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferRequest.ProtoReflect.Descriptor instead.
 func (*TransferRequest) Descriptor() ([]byte, []int) {
-	return file_pontoon_cluster_v1_node_proto_rawDescGZIP(), []int{28}
+	return file_pontoon_cluster_v1_node_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *TransferRequest) GetNode() string {
@@ -1713,7 +1795,7 @@ type TransferResponse struct {
 
 func (x *TransferResponse) Reset() {
 	*x = TransferResponse{}
-	mi := &file_pontoon_cluster_v1_node_proto_msgTypes[29]
+	mi := &file_pontoon_cluster_v1_node_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1725,7 +1807,7 @@ func (x *TransferResponse) String() string {
 func (*TransferResponse) ProtoMessage() {}
 
 func (x *TransferResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_cluster_v1_node_proto_msgTypes[29]
+	mi := &file_pontoon_cluster_v1_node_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1738,7 +1820,7 @@ func (x *TransferResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferResponse.ProtoReflect.Descriptor instead.
 func (*TransferResponse) Descriptor() ([]byte, []int) {
-	return file_pontoon_cluster_v1_node_proto_rawDescGZIP(), []int{29}
+	return file_pontoon_cluster_v1_node_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *TransferResponse) GetLeaderId() string {
@@ -1757,7 +1839,7 @@ type FinalizeRequest struct {
 
 func (x *FinalizeRequest) Reset() {
 	*x = FinalizeRequest{}
-	mi := &file_pontoon_cluster_v1_node_proto_msgTypes[30]
+	mi := &file_pontoon_cluster_v1_node_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1769,7 +1851,7 @@ func (x *FinalizeRequest) String() string {
 func (*FinalizeRequest) ProtoMessage() {}
 
 func (x *FinalizeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_cluster_v1_node_proto_msgTypes[30]
+	mi := &file_pontoon_cluster_v1_node_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1782,7 +1864,7 @@ func (x *FinalizeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FinalizeRequest.ProtoReflect.Descriptor instead.
 func (*FinalizeRequest) Descriptor() ([]byte, []int) {
-	return file_pontoon_cluster_v1_node_proto_rawDescGZIP(), []int{30}
+	return file_pontoon_cluster_v1_node_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *FinalizeRequest) GetEnvelope() *v1.Envelope {
@@ -1802,7 +1884,7 @@ type FinalizeResponse struct {
 
 func (x *FinalizeResponse) Reset() {
 	*x = FinalizeResponse{}
-	mi := &file_pontoon_cluster_v1_node_proto_msgTypes[31]
+	mi := &file_pontoon_cluster_v1_node_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1814,7 +1896,7 @@ func (x *FinalizeResponse) String() string {
 func (*FinalizeResponse) ProtoMessage() {}
 
 func (x *FinalizeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_cluster_v1_node_proto_msgTypes[31]
+	mi := &file_pontoon_cluster_v1_node_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1827,7 +1909,7 @@ func (x *FinalizeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FinalizeResponse.ProtoReflect.Descriptor instead.
 func (*FinalizeResponse) Descriptor() ([]byte, []int) {
-	return file_pontoon_cluster_v1_node_proto_rawDescGZIP(), []int{31}
+	return file_pontoon_cluster_v1_node_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *FinalizeResponse) GetBefore() uint32 {
@@ -1865,14 +1947,15 @@ const file_pontoon_cluster_v1_node_proto_rawDesc = "" +
 	"\x06voters\x18\x03 \x03(\tR\x06voters\x12\x1d\n" +
 	"\n" +
 	"index_term\x18\x04 \x01(\x04R\tindexTerm\"\r\n" +
-	"\vTermRequest\"y\n" +
+	"\vTermRequest\"\x93\x01\n" +
 	"\fTermResponse\x12\x12\n" +
 	"\x04term\x18\x01 \x01(\x04R\x04term\x12\x18\n" +
 	"\aapplied\x18\x02 \x01(\x04R\aapplied\x12\x19\n" +
 	"\blast_log\x18\x03 \x01(\x04R\alastLog\x12 \n" +
 	"\flow_on_space\x18\n" +
 	" \x01(\bR\n" +
-	"lowOnSpace\"\x11\n" +
+	"lowOnSpace\x12\x18\n" +
+	"\aleaving\x18\v \x01(\bR\aleaving\"\x11\n" +
 	"\x0fDescribeRequest\"\xb6\x02\n" +
 	"\x10DescribeResponse\x12)\n" +
 	"\x04node\x18\x01 \x01(\v2\x15.pontoon.meta.v1.NodeR\x04node\x12\x1d\n" +
@@ -1928,8 +2011,14 @@ const file_pontoon_cluster_v1_node_proto_rawDesc = "" +
 	"\tTokenNeed\x120\n" +
 	"\x05until\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x05until\x12\x18\n" +
 	"\auploads\x18\x02 \x01(\rR\auploads\x12\x18\n" +
-	"\aassumed\x18\x03 \x01(\bR\aassumed\"\x0f\n" +
-	"\rHealthRequest\"\xa4\x02\n" +
+	"\aassumed\x18\x03 \x01(\bR\aassumed\"I\n" +
+	"\rHealthRequest\x128\n" +
+	"\babsences\x18\x01 \x01(\v2\x1c.pontoon.cluster.v1.AbsencesR\babsences\"\x93\x01\n" +
+	"\bAbsences\x12I\n" +
+	"\tdurations\x18\x01 \x03(\v2+.pontoon.cluster.v1.Absences.DurationsEntryR\tdurations\x1a<\n" +
+	"\x0eDurationsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"\xbe\x02\n" +
 	"\x0eHealthResponse\x12\x19\n" +
 	"\blast_log\x18\x01 \x01(\x04R\alastLog\x12\"\n" +
 	"\rlast_log_term\x18\x02 \x01(\x04R\vlastLogTerm\x12\x18\n" +
@@ -1939,7 +2028,8 @@ const file_pontoon_cluster_v1_node_proto_rawDesc = "" +
 	"\tdisk_size\x18\x06 \x01(\x03R\bdiskSize\x12\x1b\n" +
 	"\tdisk_free\x18\a \x01(\x03R\bdiskFree\x12 \n" +
 	"\flow_on_space\x18\b \x01(\bR\n" +
-	"lowOnSpace\"`\n" +
+	"lowOnSpace\x12\x18\n" +
+	"\aleaving\x18\t \x01(\bR\aleaving\"`\n" +
 	"\bElection\x12\x12\n" +
 	"\x04term\x18\x01 \x01(\x04R\x04term\x12\x10\n" +
 	"\x03age\x18\x02 \x01(\x03R\x03age\x12\x14\n" +
@@ -1947,12 +2037,13 @@ const file_pontoon_cluster_v1_node_proto_rawDesc = "" +
 	"\asilence\x18\x04 \x01(\x03R\asilence\"\x13\n" +
 	"\x11MembershipRequest\".\n" +
 	"\x12MembershipResponse\x12\x18\n" +
-	"\aremoved\x18\x01 \x01(\bR\aremoved\"\x89\x01\n" +
+	"\aremoved\x18\x01 \x01(\bR\aremoved\"\xa1\x01\n" +
 	"\rRemoveRequest\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x14\n" +
 	"\x05force\x18\x02 \x01(\bR\x05force\x12\x17\n" +
 	"\adry_run\x18\x03 \x01(\bR\x06dryRun\x125\n" +
-	"\benvelope\x18\x04 \x01(\v2\x19.pontoon.meta.v1.EnvelopeR\benvelope\" \n" +
+	"\benvelope\x18\x04 \x01(\v2\x19.pontoon.meta.v1.EnvelopeR\benvelope\x12\x16\n" +
+	"\x06demote\x18\x05 \x01(\bR\x06demote\" \n" +
 	"\x0eRemoveResponse\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\"\\\n" +
 	"\x0fTransferRequest\x12\x12\n" +
@@ -1993,7 +2084,7 @@ func file_pontoon_cluster_v1_node_proto_rawDescGZIP() []byte {
 	return file_pontoon_cluster_v1_node_proto_rawDescData
 }
 
-var file_pontoon_cluster_v1_node_proto_msgTypes = make([]protoimpl.MessageInfo, 32)
+var file_pontoon_cluster_v1_node_proto_msgTypes = make([]protoimpl.MessageInfo, 34)
 var file_pontoon_cluster_v1_node_proto_goTypes = []any{
 	(*ProposeRequest)(nil),        // 0: pontoon.cluster.v1.ProposeRequest
 	(*ProposeResponse)(nil),       // 1: pontoon.cluster.v1.ProposeResponse
@@ -2017,73 +2108,77 @@ var file_pontoon_cluster_v1_node_proto_goTypes = []any{
 	(*Trusted)(nil),               // 19: pontoon.cluster.v1.Trusted
 	(*TokenNeed)(nil),             // 20: pontoon.cluster.v1.TokenNeed
 	(*HealthRequest)(nil),         // 21: pontoon.cluster.v1.HealthRequest
-	(*HealthResponse)(nil),        // 22: pontoon.cluster.v1.HealthResponse
-	(*Election)(nil),              // 23: pontoon.cluster.v1.Election
-	(*MembershipRequest)(nil),     // 24: pontoon.cluster.v1.MembershipRequest
-	(*MembershipResponse)(nil),    // 25: pontoon.cluster.v1.MembershipResponse
-	(*RemoveRequest)(nil),         // 26: pontoon.cluster.v1.RemoveRequest
-	(*RemoveResponse)(nil),        // 27: pontoon.cluster.v1.RemoveResponse
-	(*TransferRequest)(nil),       // 28: pontoon.cluster.v1.TransferRequest
-	(*TransferResponse)(nil),      // 29: pontoon.cluster.v1.TransferResponse
-	(*FinalizeRequest)(nil),       // 30: pontoon.cluster.v1.FinalizeRequest
-	(*FinalizeResponse)(nil),      // 31: pontoon.cluster.v1.FinalizeResponse
-	(*v1.Result)(nil),             // 32: pontoon.meta.v1.Result
-	(*v1.Refusal)(nil),            // 33: pontoon.meta.v1.Refusal
-	(*v1.Node)(nil),               // 34: pontoon.meta.v1.Node
-	(*timestamppb.Timestamp)(nil), // 35: google.protobuf.Timestamp
-	(*v1.Envelope)(nil),           // 36: pontoon.meta.v1.Envelope
+	(*Absences)(nil),              // 22: pontoon.cluster.v1.Absences
+	(*HealthResponse)(nil),        // 23: pontoon.cluster.v1.HealthResponse
+	(*Election)(nil),              // 24: pontoon.cluster.v1.Election
+	(*MembershipRequest)(nil),     // 25: pontoon.cluster.v1.MembershipRequest
+	(*MembershipResponse)(nil),    // 26: pontoon.cluster.v1.MembershipResponse
+	(*RemoveRequest)(nil),         // 27: pontoon.cluster.v1.RemoveRequest
+	(*RemoveResponse)(nil),        // 28: pontoon.cluster.v1.RemoveResponse
+	(*TransferRequest)(nil),       // 29: pontoon.cluster.v1.TransferRequest
+	(*TransferResponse)(nil),      // 30: pontoon.cluster.v1.TransferResponse
+	(*FinalizeRequest)(nil),       // 31: pontoon.cluster.v1.FinalizeRequest
+	(*FinalizeResponse)(nil),      // 32: pontoon.cluster.v1.FinalizeResponse
+	nil,                           // 33: pontoon.cluster.v1.Absences.DurationsEntry
+	(*v1.Result)(nil),             // 34: pontoon.meta.v1.Result
+	(*v1.Refusal)(nil),            // 35: pontoon.meta.v1.Refusal
+	(*v1.Node)(nil),               // 36: pontoon.meta.v1.Node
+	(*timestamppb.Timestamp)(nil), // 37: google.protobuf.Timestamp
+	(*v1.Envelope)(nil),           // 38: pontoon.meta.v1.Envelope
 }
 var file_pontoon_cluster_v1_node_proto_depIdxs = []int32{
 	2,  // 0: pontoon.cluster.v1.ProposeResponse.outcomes:type_name -> pontoon.cluster.v1.Outcome
-	32, // 1: pontoon.cluster.v1.Outcome.result:type_name -> pontoon.meta.v1.Result
-	33, // 2: pontoon.cluster.v1.Outcome.refusal:type_name -> pontoon.meta.v1.Refusal
-	34, // 3: pontoon.cluster.v1.DescribeResponse.node:type_name -> pontoon.meta.v1.Node
+	34, // 1: pontoon.cluster.v1.Outcome.result:type_name -> pontoon.meta.v1.Result
+	35, // 2: pontoon.cluster.v1.Outcome.refusal:type_name -> pontoon.meta.v1.Refusal
+	36, // 3: pontoon.cluster.v1.DescribeResponse.node:type_name -> pontoon.meta.v1.Node
 	9,  // 4: pontoon.cluster.v1.DescribeResponse.pledge:type_name -> pontoon.cluster.v1.PledgeRow
 	9,  // 5: pontoon.cluster.v1.PledgeRequest.pledge:type_name -> pontoon.cluster.v1.PledgeRow
 	9,  // 6: pontoon.cluster.v1.PledgeResponse.pledge:type_name -> pontoon.cluster.v1.PledgeRow
-	34, // 7: pontoon.cluster.v1.JoinRequest.node:type_name -> pontoon.meta.v1.Node
-	34, // 8: pontoon.cluster.v1.JoinResponse.nodes:type_name -> pontoon.meta.v1.Node
+	36, // 7: pontoon.cluster.v1.JoinRequest.node:type_name -> pontoon.meta.v1.Node
+	36, // 8: pontoon.cluster.v1.JoinResponse.nodes:type_name -> pontoon.meta.v1.Node
 	16, // 9: pontoon.cluster.v1.HashesResponse.notes:type_name -> pontoon.cluster.v1.HashNote
 	19, // 10: pontoon.cluster.v1.TrustResponse.secrets:type_name -> pontoon.cluster.v1.Trusted
 	19, // 11: pontoon.cluster.v1.TrustResponse.authorities:type_name -> pontoon.cluster.v1.Trusted
-	35, // 12: pontoon.cluster.v1.TrustResponse.expires:type_name -> google.protobuf.Timestamp
+	37, // 12: pontoon.cluster.v1.TrustResponse.expires:type_name -> google.protobuf.Timestamp
 	20, // 13: pontoon.cluster.v1.Trusted.tokens:type_name -> pontoon.cluster.v1.TokenNeed
-	35, // 14: pontoon.cluster.v1.TokenNeed.until:type_name -> google.protobuf.Timestamp
-	23, // 15: pontoon.cluster.v1.HealthResponse.elections:type_name -> pontoon.cluster.v1.Election
-	36, // 16: pontoon.cluster.v1.RemoveRequest.envelope:type_name -> pontoon.meta.v1.Envelope
-	36, // 17: pontoon.cluster.v1.TransferRequest.envelope:type_name -> pontoon.meta.v1.Envelope
-	36, // 18: pontoon.cluster.v1.FinalizeRequest.envelope:type_name -> pontoon.meta.v1.Envelope
-	0,  // 19: pontoon.cluster.v1.NodeService.Propose:input_type -> pontoon.cluster.v1.ProposeRequest
-	3,  // 20: pontoon.cluster.v1.NodeService.ReadIndex:input_type -> pontoon.cluster.v1.ReadIndexRequest
-	5,  // 21: pontoon.cluster.v1.NodeService.Term:input_type -> pontoon.cluster.v1.TermRequest
-	7,  // 22: pontoon.cluster.v1.NodeService.Describe:input_type -> pontoon.cluster.v1.DescribeRequest
-	10, // 23: pontoon.cluster.v1.NodeService.Pledge:input_type -> pontoon.cluster.v1.PledgeRequest
-	12, // 24: pontoon.cluster.v1.NodeService.Join:input_type -> pontoon.cluster.v1.JoinRequest
-	14, // 25: pontoon.cluster.v1.NodeService.Hashes:input_type -> pontoon.cluster.v1.HashesRequest
-	17, // 26: pontoon.cluster.v1.NodeService.Trust:input_type -> pontoon.cluster.v1.TrustRequest
-	21, // 27: pontoon.cluster.v1.NodeService.Health:input_type -> pontoon.cluster.v1.HealthRequest
-	24, // 28: pontoon.cluster.v1.NodeService.Membership:input_type -> pontoon.cluster.v1.MembershipRequest
-	26, // 29: pontoon.cluster.v1.NodeService.Remove:input_type -> pontoon.cluster.v1.RemoveRequest
-	28, // 30: pontoon.cluster.v1.NodeService.Transfer:input_type -> pontoon.cluster.v1.TransferRequest
-	30, // 31: pontoon.cluster.v1.NodeService.Finalize:input_type -> pontoon.cluster.v1.FinalizeRequest
-	1,  // 32: pontoon.cluster.v1.NodeService.Propose:output_type -> pontoon.cluster.v1.ProposeResponse
-	4,  // 33: pontoon.cluster.v1.NodeService.ReadIndex:output_type -> pontoon.cluster.v1.ReadIndexResponse
-	6,  // 34: pontoon.cluster.v1.NodeService.Term:output_type -> pontoon.cluster.v1.TermResponse
-	8,  // 35: pontoon.cluster.v1.NodeService.Describe:output_type -> pontoon.cluster.v1.DescribeResponse
-	11, // 36: pontoon.cluster.v1.NodeService.Pledge:output_type -> pontoon.cluster.v1.PledgeResponse
-	13, // 37: pontoon.cluster.v1.NodeService.Join:output_type -> pontoon.cluster.v1.JoinResponse
-	15, // 38: pontoon.cluster.v1.NodeService.Hashes:output_type -> pontoon.cluster.v1.HashesResponse
-	18, // 39: pontoon.cluster.v1.NodeService.Trust:output_type -> pontoon.cluster.v1.TrustResponse
-	22, // 40: pontoon.cluster.v1.NodeService.Health:output_type -> pontoon.cluster.v1.HealthResponse
-	25, // 41: pontoon.cluster.v1.NodeService.Membership:output_type -> pontoon.cluster.v1.MembershipResponse
-	27, // 42: pontoon.cluster.v1.NodeService.Remove:output_type -> pontoon.cluster.v1.RemoveResponse
-	29, // 43: pontoon.cluster.v1.NodeService.Transfer:output_type -> pontoon.cluster.v1.TransferResponse
-	31, // 44: pontoon.cluster.v1.NodeService.Finalize:output_type -> pontoon.cluster.v1.FinalizeResponse
-	32, // [32:45] is the sub-list for method output_type
-	19, // [19:32] is the sub-list for method input_type
-	19, // [19:19] is the sub-list for extension type_name
-	19, // [19:19] is the sub-list for extension extendee
-	0,  // [0:19] is the sub-list for field type_name
+	37, // 14: pontoon.cluster.v1.TokenNeed.until:type_name -> google.protobuf.Timestamp
+	22, // 15: pontoon.cluster.v1.HealthRequest.absences:type_name -> pontoon.cluster.v1.Absences
+	33, // 16: pontoon.cluster.v1.Absences.durations:type_name -> pontoon.cluster.v1.Absences.DurationsEntry
+	24, // 17: pontoon.cluster.v1.HealthResponse.elections:type_name -> pontoon.cluster.v1.Election
+	38, // 18: pontoon.cluster.v1.RemoveRequest.envelope:type_name -> pontoon.meta.v1.Envelope
+	38, // 19: pontoon.cluster.v1.TransferRequest.envelope:type_name -> pontoon.meta.v1.Envelope
+	38, // 20: pontoon.cluster.v1.FinalizeRequest.envelope:type_name -> pontoon.meta.v1.Envelope
+	0,  // 21: pontoon.cluster.v1.NodeService.Propose:input_type -> pontoon.cluster.v1.ProposeRequest
+	3,  // 22: pontoon.cluster.v1.NodeService.ReadIndex:input_type -> pontoon.cluster.v1.ReadIndexRequest
+	5,  // 23: pontoon.cluster.v1.NodeService.Term:input_type -> pontoon.cluster.v1.TermRequest
+	7,  // 24: pontoon.cluster.v1.NodeService.Describe:input_type -> pontoon.cluster.v1.DescribeRequest
+	10, // 25: pontoon.cluster.v1.NodeService.Pledge:input_type -> pontoon.cluster.v1.PledgeRequest
+	12, // 26: pontoon.cluster.v1.NodeService.Join:input_type -> pontoon.cluster.v1.JoinRequest
+	14, // 27: pontoon.cluster.v1.NodeService.Hashes:input_type -> pontoon.cluster.v1.HashesRequest
+	17, // 28: pontoon.cluster.v1.NodeService.Trust:input_type -> pontoon.cluster.v1.TrustRequest
+	21, // 29: pontoon.cluster.v1.NodeService.Health:input_type -> pontoon.cluster.v1.HealthRequest
+	25, // 30: pontoon.cluster.v1.NodeService.Membership:input_type -> pontoon.cluster.v1.MembershipRequest
+	27, // 31: pontoon.cluster.v1.NodeService.Remove:input_type -> pontoon.cluster.v1.RemoveRequest
+	29, // 32: pontoon.cluster.v1.NodeService.Transfer:input_type -> pontoon.cluster.v1.TransferRequest
+	31, // 33: pontoon.cluster.v1.NodeService.Finalize:input_type -> pontoon.cluster.v1.FinalizeRequest
+	1,  // 34: pontoon.cluster.v1.NodeService.Propose:output_type -> pontoon.cluster.v1.ProposeResponse
+	4,  // 35: pontoon.cluster.v1.NodeService.ReadIndex:output_type -> pontoon.cluster.v1.ReadIndexResponse
+	6,  // 36: pontoon.cluster.v1.NodeService.Term:output_type -> pontoon.cluster.v1.TermResponse
+	8,  // 37: pontoon.cluster.v1.NodeService.Describe:output_type -> pontoon.cluster.v1.DescribeResponse
+	11, // 38: pontoon.cluster.v1.NodeService.Pledge:output_type -> pontoon.cluster.v1.PledgeResponse
+	13, // 39: pontoon.cluster.v1.NodeService.Join:output_type -> pontoon.cluster.v1.JoinResponse
+	15, // 40: pontoon.cluster.v1.NodeService.Hashes:output_type -> pontoon.cluster.v1.HashesResponse
+	18, // 41: pontoon.cluster.v1.NodeService.Trust:output_type -> pontoon.cluster.v1.TrustResponse
+	23, // 42: pontoon.cluster.v1.NodeService.Health:output_type -> pontoon.cluster.v1.HealthResponse
+	26, // 43: pontoon.cluster.v1.NodeService.Membership:output_type -> pontoon.cluster.v1.MembershipResponse
+	28, // 44: pontoon.cluster.v1.NodeService.Remove:output_type -> pontoon.cluster.v1.RemoveResponse
+	30, // 45: pontoon.cluster.v1.NodeService.Transfer:output_type -> pontoon.cluster.v1.TransferResponse
+	32, // 46: pontoon.cluster.v1.NodeService.Finalize:output_type -> pontoon.cluster.v1.FinalizeResponse
+	34, // [34:47] is the sub-list for method output_type
+	21, // [21:34] is the sub-list for method input_type
+	21, // [21:21] is the sub-list for extension type_name
+	21, // [21:21] is the sub-list for extension extendee
+	0,  // [0:21] is the sub-list for field type_name
 }
 
 func init() { file_pontoon_cluster_v1_node_proto_init() }
@@ -2098,7 +2193,7 @@ func file_pontoon_cluster_v1_node_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pontoon_cluster_v1_node_proto_rawDesc), len(file_pontoon_cluster_v1_node_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   32,
+			NumMessages:   34,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
