@@ -99,6 +99,7 @@ var allowedImports = map[string][]string{
 	"cmd/internal/selector":      {"meta/policy"},
 	"cmd/config":                 {"cmd/internal/selector", "api", "api/*", "cluster", "cluster/*", "meta", "meta/*", "blobs", "blobs/*", "proto/*"},
 	"cmd/remote":                 {"proto/*"},
+	"cmd/internal/proctree":      {},
 	"cmd/internal/userkeys":      {"cluster/trust", "meta", "meta/policy", "proto/*"},
 	"cmd/internal/login":         {"api/auth", "cmd/config", "cmd/remote", "cmd/verb", "cmd/yamlfile", "meta/policy"},
 	"cmd/*":                      {"api", "api/*", "cluster", "cluster/*", "meta", "meta/*", "blobs", "blobs/*", "proto/*"},

@@ -198,7 +198,7 @@ func (c *Client) Send(r *http.Request) (*http.Response, error) {
 	res, err := c.http.Do(r)
 	switch {
 	case errors.Is(err, http.ErrSchemeMismatch):
-		return nil, fmt.Errorf("%s does not use TLS, and %w", c.base.Host, errPlain)
+		return nil, fmt.Errorf("%s does not use TLS, and %w (%w)", c.base.Host, errPlain, http.ErrSchemeMismatch)
 	case errors.As(err, new(x509.UnknownAuthorityError)):
 		return nil, fmt.Errorf("%w: specify the CA certificate with --registry-ca, or put it in /etc/docker/certs.d/%s/ca.crt; "+
 			"to print the cluster's own CA certificate, run `pontoon cluster ca` on a node", errors.Unwrap(err), c.base.Host)

@@ -6,17 +6,17 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net/http"
 	"os"
-	"os/exec"
 	"strconv"
-	"sync"
-	"syscall"
 	"time"
 
 	"connectrpc.com/connect"
 	"github.com/spf13/cobra"
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"github.com/pontoon-registry/pontoon/cmd/internal/proctree"
+	"github.com/pontoon-registry/pontoon/cmd/verb"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 )
 
@@ -34,8 +34,9 @@ func newLockAcquire(a *app) *cobra.Command {
 		Long: "Acquire a lock. Without COMMAND, the lock is held for --ttl and its token is printed. Use the token to renew or\n" +
 			"release the lock.\n\n" +
 			"With COMMAND, the lock is renewed while the command runs and released when it exits. The command receives the token\n" +
-			"in $PONTOON_LOCK_TOKEN, and its exit code is passed on. If the lock is lost, the command receives SIGTERM, then\n" +
-			"SIGKILL after 5s, and the exit code is 4.\n\n" +
+			"in $PONTOON_LOCK_TOKEN, and its exit code is passed on. If the lock is lost or pontoon gets a signal, the command\n" +
+			"and all its descendants receive SIGTERM, then SIGKILL after 5s, or sooner if the lock would expire. For a lost lock,\n" +
+			"the exit code is 4.\n\n" +
 			"A paused process can continue after its lock has expired. To guard against this, use the token as a fencing token: send\n" +
 			"it to the protected resource, which must reject tokens lower than the highest one it has seen.",
 		Example: "  pontoon lock acquire promote --ttl 30s -- ./promote.sh\n  token=$(pontoon lock acquire promote --ttl 10m)",
@@ -52,7 +53,7 @@ func newLockAcquire(a *app) *cobra.Command {
 		},
 	}
 	cmd.Flags().Var(newDurationFlag(&opts.ttl, 30*time.Second), "ttl", "how long the lock is held unless it is renewed, 1s to 24h")
-	cmd.Flags().Var(newDurationFlag(&opts.wait, 0), "wait", "how long to wait if the lock is already held")
+	cmd.Flags().Var(newDurationFlag(&opts.wait, 0), "wait", "how long to wait if the lock is already held or the node is unavailable")
 	cmd.Flags().StringVar(&opts.holder, "holder", "", "name to record as the holder of the lock (default: the user)")
 	return cmd
 }
@@ -85,15 +86,21 @@ func (a *app) waitForLock(ctx context.Context, opts lockOptions) (lockGrant, err
 	end := time.Now().Add(opts.wait)
 	tick := time.NewTicker(lockPollInterval)
 	defer tick.Stop()
+	warned := false
 	for {
-		sent := time.Now()
-		req := &adminv1.AcquireLockRequest{Name: opts.name, Holder: opts.holder, Ttl: durationpb.New(opts.ttl)}
-		res, err := call(ctx, a, lockService, lockClient.AcquireLock, req)
-		if err == nil {
-			return lockGrant{res.GetToken(), sent.Add(opts.ttl)}, nil
+		g, err := a.tryLock(ctx, opts)
+		switch {
+		case err == nil, ctx.Err() != nil, !time.Now().Before(end):
+			return g, err
+		case connect.CodeOf(err) == connect.CodeAborted: // the lock is held
+		case !mayBeRestarting(err):
+			return g, err
+		case !warned:
+			warned = true
+			verb.Say(a.err, "warning: %s; retrying until --wait has passed", errorMessage(err))
 		}
-		if connect.CodeOf(err) != connect.CodeAborted || !time.Now().Before(end) {
-			return lockGrant{}, err
+		if errors.Is(err, http.ErrSchemeMismatch) {
+			a.registryConn = nil // the protocol of a node on loopback cannot be detected while it is down
 		}
 		select {
 		case <-tick.C:
@@ -103,35 +110,54 @@ func (a *app) waitForLock(ctx context.Context, opts lockOptions) (lockGrant, err
 	}
 }
 
-// killDelay is the time between SIGTERM and SIGKILL for a command whose lock was lost.
-const killDelay = 5 * time.Second
+// mayBeRestarting reports whether a node that is stopping, down or starting can have caused an error.
+func mayBeRestarting(err error) bool {
+	if exitCode(err) == exitUnavailable {
+		return !errors.Is(err, os.ErrPermission)
+	}
+	code := connect.CodeOf(err)
+	interrupted := code == connect.CodeCanceled || code == connect.CodeUnknown
+	return interrupted && !isDialError(err)
+}
 
-// errLockLost is the cause with which the command's context is canceled when the lock is lost.
+// tryLock acquires the lock once. If that took long, as during an election, it also renews the lock.
+func (a *app) tryLock(ctx context.Context, opts lockOptions) (lockGrant, error) {
+	sent := time.Now()
+	req := &adminv1.AcquireLockRequest{Name: opts.name, Holder: opts.holder, Ttl: durationpb.New(opts.ttl)}
+	res, err := call(ctx, a, lockService, lockClient.AcquireLock, req)
+	if err != nil {
+		return lockGrant{}, err
+	}
+	g := lockGrant{res.GetToken(), sent.Add(opts.ttl)}
+	if time.Since(sent) > opts.ttl/3 {
+		g.until, err = a.renewGrant(ctx, opts, g.token)
+	}
+	return g, err
+}
+
+// renewGrant renews the lock, and returns the time until which it is valid.
+func (a *app) renewGrant(ctx context.Context, opts lockOptions, token uint64) (time.Time, error) {
+	until := time.Now().Add(opts.ttl)
+	req := &adminv1.RenewLockRequest{Name: opts.name, Token: token, Ttl: durationpb.New(opts.ttl)}
+	_, err := call(ctx, a, lockService.withTimeout(opts.ttl), lockClient.RenewLock, req)
+	return until, err
+}
+
+// lockKillMargin is the time between SIGKILL and the earliest expiry of the lock.
+const lockKillMargin = 100 * time.Millisecond
+
+// errLockLost means that the lock has another holder, or could not be renewed in time.
 var errLockLost = errors.New("the lock was lost")
 
-// runWithLock runs a command while it renews the lock, and then releases the lock. It stops the command when the lock is
-// lost or may have expired (CLUSTER-4).
+// runWithLock runs a command while it renews the lock, and then releases the lock. It stops the command and its descendants
+// when the lock is lost, or before it can expire (CLUSTER-4).
 func (a *app) runWithLock(ctx context.Context, opts lockOptions, g lockGrant, command []string) error {
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
-	renewCtx, stopRenewing := context.WithCancel(ctx)
-	var group sync.WaitGroup
-	renew := func(ctx context.Context) error {
-		_, err := call(ctx, a, lockService.withTimeout(noTimeout), lockClient.RenewLock,
-			&adminv1.RenewLockRequest{Name: opts.name, Token: g.token, Ttl: durationpb.New(opts.ttl)})
-		return err
-	}
-	group.Go(func() {
-		if err := keepLock(renewCtx, opts.ttl, g.until, renew); err != nil {
-			cancel(err)
-		}
-	})
 	runErr := a.runChild(ctx, opts, g, command)
-	stopRenewing()
-	group.Wait()
-	lost := errors.Is(context.Cause(ctx), errLockLost)
-	if lost {
-		return &exitError{exitConflict, fmt.Errorf("lock %s: %w while the command ran", opts.name, context.Cause(ctx))}
+	if errors.Is(runErr, errLockLost) {
+		return &exitError{exitConflict, fmt.Errorf("lock %s: %w while the command ran", opts.name, runErr)}
+	}
+	if errors.Is(runErr, proctree.ErrNotStopped) {
+		return fmt.Errorf("lock %s stays held until it expires: %w", opts.name, runErr)
 	}
 	// Release the lock even if ctx was canceled by a signal.
 	req := &adminv1.ReleaseLockRequest{Name: opts.name, Token: g.token}
@@ -177,20 +203,45 @@ func keepLock(ctx context.Context, ttl time.Duration, until time.Time, renew fun
 	}
 }
 
-// runChild runs a command with the lock's name and token in its environment, and passes on its exit code.
+// runChild runs a command with the lock's name and token in its environment, renews the lock, and passes on the exit code.
 func (a *app) runChild(ctx context.Context, opts lockOptions, g lockGrant, command []string) error {
-	cmd := exec.CommandContext(ctx, command[0], command[1:]...)
-	cmd.Stdin, cmd.Stdout, cmd.Stderr = a.raw.in, a.raw.out, a.raw.err
-	cmd.Env = append(os.Environ(), "PONTOON_LOCK_NAME="+opts.name, "PONTOON_LOCK_TOKEN="+strconv.FormatUint(g.token, 10))
-	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }
-	cmd.WaitDelay = killDelay
-	err := cmd.Run()
-	var exit *exec.ExitError
-	if errors.As(err, &exit) && exit.Exited() {
-		return &exitError{code: exit.ExitCode()}
-	}
+	deadline := g.until.Add(-lockKillMargin)
+	tree, err := proctree.Start(proctree.Config{
+		Args: command, Stdin: a.raw.in, Stdout: a.raw.out, Stderr: a.raw.err, Deadline: deadline,
+		Env: append(os.Environ(), "PONTOON_LOCK_NAME="+opts.name, "PONTOON_LOCK_TOKEN="+strconv.FormatUint(g.token, 10)),
+	})
 	if err != nil {
 		return fmt.Errorf("run %s: %w", command[0], err)
+	}
+	renew := func(ctx context.Context) error {
+		until, err := a.renewGrant(ctx, opts, g.token)
+		if err == nil {
+			deadline = until.Add(-lockKillMargin)
+			tree.Extend(deadline)
+		}
+		return err
+	}
+	ctx, stopCommand := context.WithCancel(ctx)
+	renewCtx, stopRenewing := context.WithCancel(context.WithoutCancel(ctx)) // after a signal, until the processes have ended
+	lost := make(chan error)
+	go func() {
+		grace := min(proctree.KillDelay, opts.ttl/6) // for the command to handle SIGTERM
+		err := keepLock(renewCtx, opts.ttl-grace, g.until.Add(-grace), renew)
+		stopCommand()
+		lost <- err
+	}()
+	code, err := tree.Wait(ctx)
+	stopRenewing()
+	lostErr := <-lost
+	switch {
+	case lostErr != nil:
+		return lostErr
+	case !time.Now().Before(deadline): // this process was suspended
+		return fmt.Errorf("%w: it expired", errLockLost)
+	case err != nil:
+		return fmt.Errorf("run %s: %w", command[0], err)
+	case code != 0:
+		return &exitError{code: code}
 	}
 	return nil
 }

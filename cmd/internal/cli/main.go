@@ -50,17 +50,25 @@ import (
 	"google.golang.org/grpc/grpclog"
 
 	"github.com/pontoon-registry/pontoon/cmd/config"
+	"github.com/pontoon-registry/pontoon/cmd/internal/proctree"
 	"github.com/pontoon-registry/pontoon/cmd/internal/server"
 )
 
 // Main runs the command in os.Args and exits the process. version is the release that the linker stamped, or empty.
 func Main(version string) {
+	if proctree.IsSupervisor() {
+		exitWith(proctree.Supervise())
+	}
 	release = version
 	grpclog.SetLoggerV2(server.GRPCLogger(os.Getenv))
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	// The first signal starts a graceful shutdown. A second signal ends the process immediately.
 	context.AfterFunc(ctx, stop)
-	err := run(ctx, os.Args[1:], stdio{os.Stdin, os.Stdout, os.Stderr})
+	exitWith(run(ctx, os.Args[1:], stdio{os.Stdin, os.Stdout, os.Stderr}))
+}
+
+// exitWith prints an error, if there is one, and exits with its code.
+func exitWith(err error) {
 	if err != nil && !isSilent(err) {
 		printError(os.Stderr, err)
 	}

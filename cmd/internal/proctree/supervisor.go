@@ -1,0 +1,191 @@
+package proctree
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"os/signal"
+	"runtime"
+	"strconv"
+	"syscall"
+	"time"
+)
+
+const (
+	// supervisorFlag is the supervisor's first argument. The socket's descriptor and the command follow.
+	supervisorFlag = "--supervise"
+	// scanInterval is the longest time between two checks of the processes.
+	scanInterval = 100 * time.Millisecond
+	// killTimeout limits the wait for processes that SIGKILL does not end.
+	killTimeout = time.Minute
+)
+
+// IsSupervisor reports whether Start has started this process. Its main function must then only call Supervise.
+func IsSupervisor() bool { return len(os.Args) > 3 && os.Args[1] == supervisorFlag }
+
+// supervisor is the state of the supervisor process.
+type supervisor struct {
+	socket *os.File
+	// command is the command's process ID, or 0 after it has exited.
+	command int
+	// deadline and killAt are values of monotonicTime. killAt is 0 until the processes are being stopped.
+	deadline, killAt time.Duration
+	// known holds the descendants that the last scan found.
+	known map[processID]bool
+}
+
+// Supervise runs the supervisor. The process must exit afterwards, with a code other than 0 after an error.
+func Supervise() error {
+	runtime.LockOSThread() // Pdeathsig applies to the thread that starts the command
+	descriptor, args := os.Args[2], os.Args[3:]
+	signals := notifyOfStop()
+	fd, err := strconv.Atoi(descriptor)
+	if err != nil {
+		return fmt.Errorf("parse the socket's descriptor: %w", err)
+	}
+	syscall.CloseOnExec(fd)
+	s := &supervisor{socket: os.NewFile(uintptr(fd), "caller")}
+	requests := make(chan request)
+	go s.readRequests(requests) // ends with the process
+	for monotonicTime() >= s.deadline { // after a slow start, the first deadline may have passed
+		r := <-requests
+		if r.Stop {
+			s.send(report{Error: "interrupted"})
+			return nil
+		}
+		s.deadline = r.Deadline
+	}
+
+	cmd := exec.CommandContext(context.Background(), args[0], args[1:]...)
+	cmd.Stdin, cmd.Stdout, cmd.Stderr = os.Stdin, os.Stdout, os.Stderr
+	adoptsOrphans := attach(cmd)
+	if err := cmd.Start(); err != nil {
+		s.send(report{Error: err.Error()})
+		return nil
+	}
+	s.command = cmd.Process.Pid
+	// The command has inherited the caller's process group. A signal to that group must not suspend or kill the supervisor.
+	_, _ = syscall.Setsid() // fails only for the leader of a group
+	return s.run(requests, signals, adoptsOrphans)
+}
+
+// readRequests forwards the caller's requests. The caller's exit counts as a request to stop.
+func (s *supervisor) readRequests(requests chan<- request) {
+	decoder := json.NewDecoder(s.socket)
+	for {
+		var r request
+		if err := decoder.Decode(&r); err != nil {
+			requests <- request{Stop: true}
+			return
+		}
+		requests <- r
+	}
+}
+
+func (s *supervisor) send(r report) {
+	_ = json.NewEncoder(s.socket).Encode(r) // fails only if the caller has exited, which readRequests detects
+}
+
+// run returns when no process is left, or when the caller detaches from the processes.
+func (s *supervisor) run(requests <-chan request, signals <-chan os.Signal, adoptsOrphans bool) error {
+	exits := make(chan os.Signal, 1)
+	signal.Notify(exits, syscall.SIGCHLD)
+	for {
+		running := s.reap()
+		if !adoptsOrphans && len(s.descendants()) > 0 {
+			running = true
+		}
+		if !running {
+			return nil
+		}
+		now, wait := monotonicTime(), scanInterval
+		switch {
+		case now < s.deadline:
+			wait = min(wait, s.deadline-now)
+		case s.killAt == 0 || now < s.killAt:
+			s.killAt = now
+		}
+		if s.killAt != 0 && now >= s.killAt {
+			s.signalAll(syscall.SIGKILL) // repeatedly, because processes can fork during a scan
+			if now > s.killAt+killTimeout {
+				return fmt.Errorf("SIGKILL did not end the processes %v", s.descendants())
+			}
+		}
+		select {
+		case <-time.After(wait):
+		case <-exits:
+		case <-signals:
+			s.terminate()
+		case r := <-requests:
+			s.deadline = max(s.deadline, r.Deadline)
+			if r.Stop {
+				s.terminate()
+			}
+			if r.Detach && s.killAt == 0 {
+				return nil
+			}
+		}
+	}
+}
+
+// terminate sends SIGTERM only once, so that it does not end the processes that a script starts to clean up.
+func (s *supervisor) terminate() {
+	if s.killAt == 0 {
+		s.killAt = monotonicTime() + KillDelay
+		s.signalAll(syscall.SIGTERM)
+		s.signalAll(syscall.SIGCONT) // a suspended process cannot handle SIGTERM
+	}
+}
+
+func (s *supervisor) signalAll(sig syscall.Signal) {
+	for _, pid := range s.descendants() {
+		_ = syscall.Kill(pid, sig) // run detects a process that remains
+	}
+}
+
+// reap collects the children that have exited, sends the command's status, and reports whether children remain.
+func (s *supervisor) reap() bool {
+	for {
+		var status syscall.WaitStatus
+		pid, err := syscall.Wait4(-1, &status, syscall.WNOHANG, nil)
+		if pid <= 0 {
+			return !errors.Is(err, syscall.ECHILD)
+		}
+		if pid == s.command {
+			s.command = 0
+			s.send(report{Status: status})
+		}
+	}
+}
+
+// processID identifies a process. It includes the start time, because the system reuses PIDs.
+type processID struct {
+	pid   int
+	start int64
+}
+
+// descendants returns the PIDs of the command and its descendants. Parents come first, so that a shell gets its signal before
+// it can start its next step. If the system does not list processes, the result has only the command.
+func (s *supervisor) descendants() (pids []int) {
+	children := childrenByParent()
+	queue := children[os.Getpid()]
+	if len(queue) == 0 && s.command != 0 {
+		return []int{s.command}
+	}
+	for _, orphan := range children[1] {
+		if s.known[orphan] {
+			queue = append(queue, orphan)
+		}
+	}
+	s.known = map[processID]bool{}
+	for i := 0; i < len(queue); i++ {
+		p := queue[i]
+		s.known[p] = true
+		pids = append(pids, p.pid)
+		queue = append(queue, children[p.pid]...)
+	}
+	return pids
+}
