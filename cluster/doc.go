@@ -11,7 +11,7 @@
 //   - CLUSTER-3: Two leaders never act at once. Every effect of a leader job (Duty) is a proposal that the state machine
 //     validates again. Jobs start only after the term's OpenTerm command is applied, and their context ends with the
 //     leadership.
-//   - CLUSTER-4: A lock provides a fencing token (the log index of the grant) and a context that ends with the lock: one
+//   - CLUSTER-4: A lock provides a fencing token (see meta.FencingTokens) and a context that ends with the lock: one
 //     TTL after the last successful renewal was sent, by the monotonic clock.
 //   - CLUSTER-5: Raft does not start if a reachable peer shows that the data directory is an outdated copy, or that the join
 //     addresses serve another cluster. The decision is durable, and deletes no data.

@@ -31,6 +31,12 @@ func (n *Node) Lock(
 	ctx context.Context, name string, ttl time.Duration,
 ) (_ context.Context, token uint64, release func() error, err error) {
 	h := &heldLock{id: n.id, releaseTimeout: n.cfg.Hold, leaders: n.leaders, ledger: n, name: name, ttl: ttl}
+	v := n.state.View()
+	tokens, err := v.FencingTokens()
+	v.Close()
+	if err != nil {
+		return nil, 0, nil, fmt.Errorf("lock %s: %w", name, err)
+	}
 	sent := time.Now()
 	result, err := n.Propose(ctx, h.command(&metav1.Command{Kind: &metav1.Command_AcquireLock{
 		AcquireLock: &metav1.AcquireLock{Name: name, Holder: n.id + "/" + randomID(), Ttl: int64(ttl)}}}))
@@ -54,7 +60,7 @@ func (n *Node) Lock(
 		_ = h.release(ctx) // otherwise it expires
 		return nil, 0, nil, fmt.Errorf("lock %s: %w", name, refusal.Unavailable("node %s is stopping", n.id))
 	}
-	return held, h.token, sync.OnceValue(func() error {
+	return held, tokens.At(h.token), sync.OnceValue(func() error {
 		cancel(context.Canceled)
 		<-renewed
 		return h.release(ctx)

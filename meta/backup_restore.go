@@ -13,7 +13,7 @@ import (
 
 const (
 	// restoreIndexes is how far a restore advances the log index. It exceeds any index that the old cluster can have
-	// reported after the restored point, so that no revision or fencing token is used twice.
+	// reported after the restored point, so that none of its revisions is used again.
 	restoreIndexes = 1 << 32
 	// restoreTime is how far a restore advances cluster time, so that the deadlines that the old cluster reported pass
 	// soon.
@@ -309,6 +309,7 @@ func (r *restorer) writeIdentity() {
 		r.put(prefixKey(nil, rangeRetentionState), s)
 	}
 	r.put(prefixKey(nil, rangeSystem), row)
+	r.put(fencingKey(), r.fencingTokens().withSeries(r.from, r.index, r.to.WallTime))
 	r.put(prefixKey(nil, rangeClock), &metav1.Clock{ClusterTime: r.clock, WallTime: r.to.WallTime})
 	r.put(positionKey(nil, rangeEvent, r.index, 0), &metav1.Event{
 		Action: metav1.Action_ACTION_RESTORE_CLUSTER, ClusterTime: r.clock, WallTime: r.to.WallTime,

@@ -83,6 +83,7 @@ func (t *change) resumeOutdated(c *metav1.ResumeWebhooks) (*metav1.Result, error
 		row.Restored.Paused = false
 	}
 	t.putSystem(row)
+	t.startTokenSeries()
 	t.markPullsLost()
 	t.event(&metav1.Event{Action: metav1.Action_ACTION_RESUME_WEBHOOKS, Subject: "discarded the newer state"})
 	return countResult(1, false), nil

@@ -9,7 +9,7 @@ import (
 )
 
 const (
-	rangeSystem     byte = 0x01 // (single row) -> System
+	rangeSystem     byte = 0x01 // -> System; name "fencing" -> FencingTokens
 	rangeClock      byte = 0x02 // (single row) -> Clock
 	rangeApplied    byte = 0x03 // (single row) -> Applied, outside the hash
 	rangeWitness    byte = 0x04 // (single row) -> Witness, outside the hash

@@ -84,6 +84,7 @@ func (t cluster) raiseIncarnation(c *metav1.RaiseIncarnation) (*metav1.Result, e
 		row.Life = c.GetLife() // even if empty, because the previous value is obsolete
 	}
 	t.tx.putSystem(row)
+	t.tx.startTokenSeries()
 	t.tx.markPullsLost()
 	t.tx.event(&metav1.Event{Action: metav1.Action_ACTION_RECOVER_CLUSTER, Subject: c.GetNodeId()})
 	return nil, nil

@@ -23,7 +23,7 @@ var lockFeature = feature{
 	},
 }
 
-// A lock's row remains after its release until it expires. It remembers the fencing token, which is the log index, so
+// A lock's row remains after its release until it expires. It remembers the log index of the grant (lock_tokens.go), so
 // that a log entry that acquires, releases and acquires again does not grant the same token twice (CLUSTER-4).
 //
 //	(none) ── acquire ──► held ── release ──► released ── expire ──► (none)
@@ -132,9 +132,13 @@ func (t locks) releaseLock(c *metav1.ReleaseLock) (*metav1.Result, error) {
 func (t locks) heldLock(name string, token uint64) (*metav1.Lock, error) {
 	row := t.tx.lock(name)
 	if !isHeld(row, t.tx.clock) || row.GetToken() != token {
-		return nil, conflict(metav1.Noun_NOUN_LOCK, "lock %s: token %d does not hold it", clip(name), token)
+		return nil, notHeld(name, token)
 	}
 	return row, nil
+}
+
+func notHeld(name string, token uint64) error {
+	return conflict(metav1.Noun_NOUN_LOCK, "lock %s: token %d does not hold it", clip(name), token)
 }
 
 func (t locks) expireLocks(c *metav1.ExpireLocks) (*metav1.Result, error) {

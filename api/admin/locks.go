@@ -37,6 +37,14 @@ func (l *lockService) AcquireLock(ctx context.Context, req *adminv1.AcquireLockR
 	if err := checkTTL(req.GetTtl()); err != nil {
 		return nil, err
 	}
+	var tokens meta.FencingTokens // read first, so that a failed read leaves no lock behind
+	err := l.ledger.View(ctx, meta.Read{}, func(v *meta.View) (err error) {
+		tokens, err = v.FencingTokens()
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
 	res, err := l.ledger.Propose(ctx, &metav1.Command{
 		Envelope: envelope(ctx),
 		Kind: &metav1.Command_AcquireLock{AcquireLock: &metav1.AcquireLock{
@@ -46,7 +54,7 @@ func (l *lockService) AcquireLock(ctx context.Context, req *adminv1.AcquireLockR
 	if err != nil {
 		return nil, err
 	}
-	return &adminv1.AcquireLockResponse{Token: res.GetLock().GetToken(), Ttl: req.GetTtl()}, nil
+	return &adminv1.AcquireLockResponse{Token: tokens.At(res.GetLock().GetToken()), Ttl: req.GetTtl()}, nil
 }
 
 func (l *lockService) RenewLock(ctx context.Context, req *adminv1.RenewLockRequest) (*adminv1.RenewLockResponse, error) {
@@ -64,10 +72,14 @@ func (l *lockService) RenewLock(ctx context.Context, req *adminv1.RenewLockReque
 	if err := checkTTL(ttl); err != nil {
 		return nil, err
 	}
-	_, err := l.ledger.Propose(ctx, &metav1.Command{
+	grant, err := l.grant(ctx, req.GetName(), req.GetToken())
+	if err != nil {
+		return nil, err
+	}
+	_, err = l.ledger.Propose(ctx, &metav1.Command{
 		Envelope: envelope(ctx),
 		Kind: &metav1.Command_RenewLock{RenewLock: &metav1.RenewLock{
-			Name: req.GetName(), Token: req.GetToken(), Ttl: int64(ttl.AsDuration()),
+			Name: req.GetName(), Token: grant, Ttl: int64(ttl.AsDuration()),
 		}},
 	})
 	return &adminv1.RenewLockResponse{Ttl: ttl}, err
@@ -80,10 +92,18 @@ func (l *lockService) ReleaseLock(ctx context.Context, req *adminv1.ReleaseLockR
 	if req.GetToken() == 0 && !req.GetForce() {
 		return nil, invalidField(metav1.Noun_NOUN_LOCK, "token", "got 0, expected the token that acquire returned, or force")
 	}
-	_, err := l.ledger.Propose(ctx, &metav1.Command{
+	var grant uint64
+	var err error
+	if !req.GetForce() {
+		grant, err = l.grant(ctx, req.GetName(), req.GetToken())
+		if err != nil {
+			return nil, err
+		}
+	}
+	_, err = l.ledger.Propose(ctx, &metav1.Command{
 		Envelope: envelope(ctx),
 		Kind: &metav1.Command_ReleaseLock{ReleaseLock: &metav1.ReleaseLock{
-			Name: req.GetName(), Token: req.GetToken(), Force: req.GetForce(),
+			Name: req.GetName(), Token: grant, Force: req.GetForce(),
 		}},
 	})
 	return &adminv1.ReleaseLockResponse{}, err
@@ -100,11 +120,15 @@ func (l *lockService) ListLocks(ctx context.Context, req *adminv1.ListLocksReque
 		if err != nil {
 			return err
 		}
+		tokens, err := v.FencingTokens()
+		if err != nil {
+			return err
+		}
 		for _, row := range rows {
 			out.Locks = append(out.Locks, &adminv1.Lock{
 				Name:       row.Name,
 				Holder:     row.GetHolder(),
-				Token:      row.GetToken(),
+				Token:      tokens.At(row.GetToken()),
 				Ttl:        durationpb.New(time.Duration(row.GetTtl())),
 				ExpiresIn:  durationpb.New(max(0, time.Duration(row.GetExpires()-v.ClusterTime()))),
 				Acquired:   stampTime(row.GetAcquired()),
@@ -126,6 +150,15 @@ func (l *lockService) lock(ctx context.Context, name string) (*metav1.Lock, erro
 		return err
 	})
 	return row, err
+}
+
+// grant returns the log index by which commands identify the grant with a fencing token.
+func (l *lockService) grant(ctx context.Context, name string, token uint64) (index uint64, err error) {
+	err = l.ledger.View(ctx, meta.Read{}, func(v *meta.View) (err error) {
+		index, err = v.LockGrant(name, token)
+		return err
+	})
+	return index, err
 }
 
 // checkName validates the name or holder of a lock, which is printed on terminals and used in keys.

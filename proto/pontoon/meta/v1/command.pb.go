@@ -3325,7 +3325,7 @@ func (x *ManifestResult) GetCreated() bool {
 
 type LockResult struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The fencing token, which is the log index of the grant.
+	// The log index of the grant, which FencingTokens converts to the fencing token.
 	Token uint64 `protobuf:"varint,1,opt,name=token,proto3" json:"token,omitempty"`
 	// The cluster time of expiry. A holder must instead measure the TTL from just before it sent the request (CLUSTER-4).
 	Expires       int64 `protobuf:"varint,2,opt,name=expires,proto3" json:"expires,omitempty"`
@@ -5311,7 +5311,7 @@ func (x *PullCount) GetCount() int64 {
 	return 0
 }
 
-// AcquireLock grants a lock that is free or has expired. The result contains the fencing token (CLUSTER-4).
+// AcquireLock grants a lock that is free or has expired. The result determines the fencing token (CLUSTER-4).
 type AcquireLock struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`

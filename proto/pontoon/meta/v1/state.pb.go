@@ -3231,6 +3231,105 @@ func (x *Lock) GetAcquired() *Stamp {
 	return nil
 }
 
+// FencingTokens is the row that maps the log indexes of lock grants to fencing tokens. Without it, the two are equal.
+type FencingTokens struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Oldest first. A restore adds a series at any version, and a new incarnation since version 12.
+	Series        []*TokenSeries `protobuf:"bytes,1,rep,name=series,proto3" json:"series,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FencingTokens) Reset() {
+	*x = FencingTokens{}
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[28]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FencingTokens) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FencingTokens) ProtoMessage() {}
+
+func (x *FencingTokens) ProtoReflect() protoreflect.Message {
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[28]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FencingTokens.ProtoReflect.Descriptor instead.
+func (*FencingTokens) Descriptor() ([]byte, []int) {
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{28}
+}
+
+func (x *FencingTokens) GetSeries() []*TokenSeries {
+	if x != nil {
+		return x.Series
+	}
+	return nil
+}
+
+// TokenSeries assigns consecutive fencing tokens to log indexes, starting with this pair.
+type TokenSeries struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Index         uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
+	Token         uint64                 `protobuf:"varint,2,opt,name=token,proto3" json:"token,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TokenSeries) Reset() {
+	*x = TokenSeries{}
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[29]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TokenSeries) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TokenSeries) ProtoMessage() {}
+
+func (x *TokenSeries) ProtoReflect() protoreflect.Message {
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[29]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TokenSeries.ProtoReflect.Descriptor instead.
+func (*TokenSeries) Descriptor() ([]byte, []int) {
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{29}
+}
+
+func (x *TokenSeries) GetIndex() uint64 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
+func (x *TokenSeries) GetToken() uint64 {
+	if x != nil {
+		return x.Token
+	}
+	return 0
+}
+
 // Event is one entry of the change feed and of the audit log.
 type Event struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -3276,7 +3375,7 @@ type Event struct {
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[28]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3288,7 +3387,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[28]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3301,7 +3400,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{28}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *Event) GetAction() Action {
@@ -3499,7 +3598,7 @@ type NewFindings struct {
 
 func (x *NewFindings) Reset() {
 	*x = NewFindings{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[29]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3511,7 +3610,7 @@ func (x *NewFindings) String() string {
 func (*NewFindings) ProtoMessage() {}
 
 func (x *NewFindings) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[29]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3524,7 +3623,7 @@ func (x *NewFindings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NewFindings.ProtoReflect.Descriptor instead.
 func (*NewFindings) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{29}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *NewFindings) GetScanner() string {
@@ -3563,7 +3662,7 @@ type NewFinding struct {
 
 func (x *NewFinding) Reset() {
 	*x = NewFinding{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[30]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3575,7 +3674,7 @@ func (x *NewFinding) String() string {
 func (*NewFinding) ProtoMessage() {}
 
 func (x *NewFinding) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[30]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3588,7 +3687,7 @@ func (x *NewFinding) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NewFinding.ProtoReflect.Descriptor instead.
 func (*NewFinding) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{30}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *NewFinding) GetId() string {
@@ -3639,7 +3738,7 @@ type Cursor struct {
 
 func (x *Cursor) Reset() {
 	*x = Cursor{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[31]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3651,7 +3750,7 @@ func (x *Cursor) String() string {
 func (*Cursor) ProtoMessage() {}
 
 func (x *Cursor) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[31]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3664,7 +3763,7 @@ func (x *Cursor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cursor.ProtoReflect.Descriptor instead.
 func (*Cursor) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{31}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *Cursor) GetIndex() uint64 {
@@ -3701,7 +3800,7 @@ type AuditRetention struct {
 
 func (x *AuditRetention) Reset() {
 	*x = AuditRetention{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[32]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3713,7 +3812,7 @@ func (x *AuditRetention) String() string {
 func (*AuditRetention) ProtoMessage() {}
 
 func (x *AuditRetention) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[32]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3726,7 +3825,7 @@ func (x *AuditRetention) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditRetention.ProtoReflect.Descriptor instead.
 func (*AuditRetention) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{32}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *AuditRetention) GetKeep() int64 {
@@ -3774,7 +3873,7 @@ type Node struct {
 
 func (x *Node) Reset() {
 	*x = Node{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[33]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3786,7 +3885,7 @@ func (x *Node) String() string {
 func (*Node) ProtoMessage() {}
 
 func (x *Node) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[33]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3799,7 +3898,7 @@ func (x *Node) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Node.ProtoReflect.Descriptor instead.
 func (*Node) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{33}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *Node) GetId() string {
@@ -3885,7 +3984,7 @@ type OriginRow struct {
 
 func (x *OriginRow) Reset() {
 	*x = OriginRow{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[34]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3897,7 +3996,7 @@ func (x *OriginRow) String() string {
 func (*OriginRow) ProtoMessage() {}
 
 func (x *OriginRow) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[34]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3910,7 +4009,7 @@ func (x *OriginRow) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OriginRow.ProtoReflect.Descriptor instead.
 func (*OriginRow) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{34}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *OriginRow) GetBootId() string {
@@ -3954,7 +4053,7 @@ type Pulls struct {
 
 func (x *Pulls) Reset() {
 	*x = Pulls{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[35]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3966,7 +4065,7 @@ func (x *Pulls) String() string {
 func (*Pulls) ProtoMessage() {}
 
 func (x *Pulls) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[35]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3979,7 +4078,7 @@ func (x *Pulls) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Pulls.ProtoReflect.Descriptor instead.
 func (*Pulls) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{35}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *Pulls) GetCount() int64 {
@@ -4021,7 +4120,7 @@ type Applied struct {
 
 func (x *Applied) Reset() {
 	*x = Applied{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[36]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4033,7 +4132,7 @@ func (x *Applied) String() string {
 func (*Applied) ProtoMessage() {}
 
 func (x *Applied) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[36]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4046,7 +4145,7 @@ func (x *Applied) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Applied.ProtoReflect.Descriptor instead.
 func (*Applied) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{36}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *Applied) GetIndex() uint64 {
@@ -4077,7 +4176,7 @@ type Witness struct {
 
 func (x *Witness) Reset() {
 	*x = Witness{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[37]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4089,7 +4188,7 @@ func (x *Witness) String() string {
 func (*Witness) ProtoMessage() {}
 
 func (x *Witness) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[37]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4102,7 +4201,7 @@ func (x *Witness) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Witness.ProtoReflect.Descriptor instead.
 func (*Witness) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{37}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *Witness) GetIndex() uint64 {
@@ -4144,7 +4243,7 @@ type Chain struct {
 
 func (x *Chain) Reset() {
 	*x = Chain{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[38]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4156,7 +4255,7 @@ func (x *Chain) String() string {
 func (*Chain) ProtoMessage() {}
 
 func (x *Chain) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[38]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4169,7 +4268,7 @@ func (x *Chain) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Chain.ProtoReflect.Descriptor instead.
 func (*Chain) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{38}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *Chain) GetIndex() uint64 {
@@ -4199,7 +4298,7 @@ type Defect struct {
 
 func (x *Defect) Reset() {
 	*x = Defect{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[39]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4211,7 +4310,7 @@ func (x *Defect) String() string {
 func (*Defect) ProtoMessage() {}
 
 func (x *Defect) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[39]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4224,7 +4323,7 @@ func (x *Defect) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Defect.ProtoReflect.Descriptor instead.
 func (*Defect) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{39}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *Defect) GetIndex() uint64 {
@@ -4277,7 +4376,7 @@ type Collection struct {
 
 func (x *Collection) Reset() {
 	*x = Collection{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[40]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4289,7 +4388,7 @@ func (x *Collection) String() string {
 func (*Collection) ProtoMessage() {}
 
 func (x *Collection) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[40]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4302,7 +4401,7 @@ func (x *Collection) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Collection.ProtoReflect.Descriptor instead.
 func (*Collection) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{40}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *Collection) GetRequested() *CycleRequest {
@@ -4363,7 +4462,7 @@ type Linking struct {
 
 func (x *Linking) Reset() {
 	*x = Linking{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[41]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4375,7 +4474,7 @@ func (x *Linking) String() string {
 func (*Linking) ProtoMessage() {}
 
 func (x *Linking) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[41]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4388,7 +4487,7 @@ func (x *Linking) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Linking.ProtoReflect.Descriptor instead.
 func (*Linking) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{41}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *Linking) GetAfter() []byte {
@@ -4431,7 +4530,7 @@ type CycleRequest struct {
 
 func (x *CycleRequest) Reset() {
 	*x = CycleRequest{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[42]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4443,7 +4542,7 @@ func (x *CycleRequest) String() string {
 func (*CycleRequest) ProtoMessage() {}
 
 func (x *CycleRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[42]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4456,7 +4555,7 @@ func (x *CycleRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CycleRequest.ProtoReflect.Descriptor instead.
 func (*CycleRequest) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{42}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *CycleRequest) GetFirst() *Stamp {
@@ -4505,7 +4604,7 @@ type Cycle struct {
 
 func (x *Cycle) Reset() {
 	*x = Cycle{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[43]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4517,7 +4616,7 @@ func (x *Cycle) String() string {
 func (*Cycle) ProtoMessage() {}
 
 func (x *Cycle) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[43]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4530,7 +4629,7 @@ func (x *Cycle) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cycle.ProtoReflect.Descriptor instead.
 func (*Cycle) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{43}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *Cycle) GetBegun() *Stamp {
@@ -4645,7 +4744,7 @@ type CycleCount struct {
 
 func (x *CycleCount) Reset() {
 	*x = CycleCount{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[44]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4657,7 +4756,7 @@ func (x *CycleCount) String() string {
 func (*CycleCount) ProtoMessage() {}
 
 func (x *CycleCount) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[44]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4670,7 +4769,7 @@ func (x *CycleCount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CycleCount.ProtoReflect.Descriptor instead.
 func (*CycleCount) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{44}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *CycleCount) GetMarked() int64 {
@@ -4761,7 +4860,7 @@ type CycleKept struct {
 
 func (x *CycleKept) Reset() {
 	*x = CycleKept{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[45]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4773,7 +4872,7 @@ func (x *CycleKept) String() string {
 func (*CycleKept) ProtoMessage() {}
 
 func (x *CycleKept) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[45]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4786,7 +4885,7 @@ func (x *CycleKept) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CycleKept.ProtoReflect.Descriptor instead.
 func (*CycleKept) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{45}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *CycleKept) GetKeys() int64 {
@@ -4856,7 +4955,7 @@ type Backup struct {
 
 func (x *Backup) Reset() {
 	*x = Backup{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[46]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4868,7 +4967,7 @@ func (x *Backup) String() string {
 func (*Backup) ProtoMessage() {}
 
 func (x *Backup) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[46]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4881,7 +4980,7 @@ func (x *Backup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Backup.ProtoReflect.Descriptor instead.
 func (*Backup) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{46}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *Backup) GetState() BackupState {
@@ -4986,7 +5085,7 @@ type Departed struct {
 
 func (x *Departed) Reset() {
 	*x = Departed{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[47]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4998,7 +5097,7 @@ func (x *Departed) String() string {
 func (*Departed) ProtoMessage() {}
 
 func (x *Departed) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[47]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5011,7 +5110,7 @@ func (x *Departed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Departed.ProtoReflect.Descriptor instead.
 func (*Departed) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{47}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *Departed) GetSince() int64 {
@@ -5235,7 +5334,12 @@ const file_pontoon_meta_v1_state_proto_rawDesc = "" +
 	"\x05token\x18\x02 \x01(\x04R\x05token\x12\x18\n" +
 	"\aexpires\x18\x03 \x01(\x03R\aexpires\x12\x10\n" +
 	"\x03ttl\x18\x04 \x01(\x03R\x03ttl\x122\n" +
-	"\bacquired\x18\x05 \x01(\v2\x16.pontoon.meta.v1.StampR\bacquired\"\xae\x06\n" +
+	"\bacquired\x18\x05 \x01(\v2\x16.pontoon.meta.v1.StampR\bacquired\"E\n" +
+	"\rFencingTokens\x124\n" +
+	"\x06series\x18\x01 \x03(\v2\x1c.pontoon.meta.v1.TokenSeriesR\x06series\"9\n" +
+	"\vTokenSeries\x12\x14\n" +
+	"\x05index\x18\x01 \x01(\x04R\x05index\x12\x14\n" +
+	"\x05token\x18\x02 \x01(\x04R\x05token\"\xae\x06\n" +
 	"\x05Event\x12/\n" +
 	"\x06action\x18\x01 \x01(\x0e2\x17.pontoon.meta.v1.ActionR\x06action\x12!\n" +
 	"\fcluster_time\x18\x02 \x01(\x03R\vclusterTime\x12\x1b\n" +
@@ -5577,7 +5681,7 @@ func file_pontoon_meta_v1_state_proto_rawDescGZIP() []byte {
 }
 
 var file_pontoon_meta_v1_state_proto_enumTypes = make([]protoimpl.EnumInfo, 9)
-var file_pontoon_meta_v1_state_proto_msgTypes = make([]protoimpl.MessageInfo, 48)
+var file_pontoon_meta_v1_state_proto_msgTypes = make([]protoimpl.MessageInfo, 50)
 var file_pontoon_meta_v1_state_proto_goTypes = []any{
 	(RepositoryKind)(0),    // 0: pontoon.meta.v1.RepositoryKind
 	(ManifestNature)(0),    // 1: pontoon.meta.v1.ManifestNature
@@ -5616,28 +5720,30 @@ var file_pontoon_meta_v1_state_proto_goTypes = []any{
 	(*Upload)(nil),         // 34: pontoon.meta.v1.Upload
 	(*PartPage)(nil),       // 35: pontoon.meta.v1.PartPage
 	(*Lock)(nil),           // 36: pontoon.meta.v1.Lock
-	(*Event)(nil),          // 37: pontoon.meta.v1.Event
-	(*NewFindings)(nil),    // 38: pontoon.meta.v1.NewFindings
-	(*NewFinding)(nil),     // 39: pontoon.meta.v1.NewFinding
-	(*Cursor)(nil),         // 40: pontoon.meta.v1.Cursor
-	(*AuditRetention)(nil), // 41: pontoon.meta.v1.AuditRetention
-	(*Node)(nil),           // 42: pontoon.meta.v1.Node
-	(*OriginRow)(nil),      // 43: pontoon.meta.v1.OriginRow
-	(*Pulls)(nil),          // 44: pontoon.meta.v1.Pulls
-	(*Applied)(nil),        // 45: pontoon.meta.v1.Applied
-	(*Witness)(nil),        // 46: pontoon.meta.v1.Witness
-	(*Chain)(nil),          // 47: pontoon.meta.v1.Chain
-	(*Defect)(nil),         // 48: pontoon.meta.v1.Defect
-	(*Collection)(nil),     // 49: pontoon.meta.v1.Collection
-	(*Linking)(nil),        // 50: pontoon.meta.v1.Linking
-	(*CycleRequest)(nil),   // 51: pontoon.meta.v1.CycleRequest
-	(*Cycle)(nil),          // 52: pontoon.meta.v1.Cycle
-	(*CycleCount)(nil),     // 53: pontoon.meta.v1.CycleCount
-	(*CycleKept)(nil),      // 54: pontoon.meta.v1.CycleKept
-	(*Backup)(nil),         // 55: pontoon.meta.v1.Backup
-	(*Departed)(nil),       // 56: pontoon.meta.v1.Departed
-	(*AnomalyAlert)(nil),   // 57: pontoon.meta.v1.AnomalyAlert
-	(Kind)(0),              // 58: pontoon.meta.v1.Kind
+	(*FencingTokens)(nil),  // 37: pontoon.meta.v1.FencingTokens
+	(*TokenSeries)(nil),    // 38: pontoon.meta.v1.TokenSeries
+	(*Event)(nil),          // 39: pontoon.meta.v1.Event
+	(*NewFindings)(nil),    // 40: pontoon.meta.v1.NewFindings
+	(*NewFinding)(nil),     // 41: pontoon.meta.v1.NewFinding
+	(*Cursor)(nil),         // 42: pontoon.meta.v1.Cursor
+	(*AuditRetention)(nil), // 43: pontoon.meta.v1.AuditRetention
+	(*Node)(nil),           // 44: pontoon.meta.v1.Node
+	(*OriginRow)(nil),      // 45: pontoon.meta.v1.OriginRow
+	(*Pulls)(nil),          // 46: pontoon.meta.v1.Pulls
+	(*Applied)(nil),        // 47: pontoon.meta.v1.Applied
+	(*Witness)(nil),        // 48: pontoon.meta.v1.Witness
+	(*Chain)(nil),          // 49: pontoon.meta.v1.Chain
+	(*Defect)(nil),         // 50: pontoon.meta.v1.Defect
+	(*Collection)(nil),     // 51: pontoon.meta.v1.Collection
+	(*Linking)(nil),        // 52: pontoon.meta.v1.Linking
+	(*CycleRequest)(nil),   // 53: pontoon.meta.v1.CycleRequest
+	(*Cycle)(nil),          // 54: pontoon.meta.v1.Cycle
+	(*CycleCount)(nil),     // 55: pontoon.meta.v1.CycleCount
+	(*CycleKept)(nil),      // 56: pontoon.meta.v1.CycleKept
+	(*Backup)(nil),         // 57: pontoon.meta.v1.Backup
+	(*Departed)(nil),       // 58: pontoon.meta.v1.Departed
+	(*AnomalyAlert)(nil),   // 59: pontoon.meta.v1.AnomalyAlert
+	(Kind)(0),              // 60: pontoon.meta.v1.Kind
 }
 var file_pontoon_meta_v1_state_proto_depIdxs = []int32{
 	12, // 0: pontoon.meta.v1.System.settings:type_name -> pontoon.meta.v1.Settings
@@ -5667,36 +5773,37 @@ var file_pontoon_meta_v1_state_proto_depIdxs = []int32{
 	34, // 24: pontoon.meta.v1.Upload.second:type_name -> pontoon.meta.v1.Upload
 	32, // 25: pontoon.meta.v1.PartPage.parts:type_name -> pontoon.meta.v1.Part
 	9,  // 26: pontoon.meta.v1.Lock.acquired:type_name -> pontoon.meta.v1.Stamp
-	4,  // 27: pontoon.meta.v1.Event.action:type_name -> pontoon.meta.v1.Action
-	24, // 28: pontoon.meta.v1.Event.provenance:type_name -> pontoon.meta.v1.Provenance
-	38, // 29: pontoon.meta.v1.Event.findings:type_name -> pontoon.meta.v1.NewFindings
-	57, // 30: pontoon.meta.v1.Event.anomaly:type_name -> pontoon.meta.v1.AnomalyAlert
-	39, // 31: pontoon.meta.v1.NewFindings.worst:type_name -> pontoon.meta.v1.NewFinding
-	9,  // 32: pontoon.meta.v1.AuditRetention.set:type_name -> pontoon.meta.v1.Stamp
-	58, // 33: pontoon.meta.v1.Defect.kind:type_name -> pontoon.meta.v1.Kind
-	51, // 34: pontoon.meta.v1.Collection.requested:type_name -> pontoon.meta.v1.CycleRequest
-	52, // 35: pontoon.meta.v1.Collection.running:type_name -> pontoon.meta.v1.Cycle
-	50, // 36: pontoon.meta.v1.Collection.linking:type_name -> pontoon.meta.v1.Linking
-	9,  // 37: pontoon.meta.v1.Linking.ended:type_name -> pontoon.meta.v1.Stamp
-	9,  // 38: pontoon.meta.v1.CycleRequest.first:type_name -> pontoon.meta.v1.Stamp
-	9,  // 39: pontoon.meta.v1.CycleRequest.last:type_name -> pontoon.meta.v1.Stamp
-	9,  // 40: pontoon.meta.v1.Cycle.begun:type_name -> pontoon.meta.v1.Stamp
-	5,  // 41: pontoon.meta.v1.Cycle.trigger:type_name -> pontoon.meta.v1.CycleTrigger
-	6,  // 42: pontoon.meta.v1.Cycle.phase:type_name -> pontoon.meta.v1.CyclePhase
-	53, // 43: pontoon.meta.v1.Cycle.count:type_name -> pontoon.meta.v1.CycleCount
-	54, // 44: pontoon.meta.v1.Cycle.kept:type_name -> pontoon.meta.v1.CycleKept
-	7,  // 45: pontoon.meta.v1.Cycle.outcome:type_name -> pontoon.meta.v1.CycleOutcome
-	9,  // 46: pontoon.meta.v1.Cycle.ended:type_name -> pontoon.meta.v1.Stamp
-	51, // 47: pontoon.meta.v1.Cycle.request:type_name -> pontoon.meta.v1.CycleRequest
-	8,  // 48: pontoon.meta.v1.Backup.state:type_name -> pontoon.meta.v1.BackupState
-	9,  // 49: pontoon.meta.v1.Backup.opened:type_name -> pontoon.meta.v1.Stamp
-	9,  // 50: pontoon.meta.v1.Backup.completed:type_name -> pontoon.meta.v1.Stamp
-	9,  // 51: pontoon.meta.v1.Backup.retired:type_name -> pontoon.meta.v1.Stamp
-	52, // [52:52] is the sub-list for method output_type
-	52, // [52:52] is the sub-list for method input_type
-	52, // [52:52] is the sub-list for extension type_name
-	52, // [52:52] is the sub-list for extension extendee
-	0,  // [0:52] is the sub-list for field type_name
+	38, // 27: pontoon.meta.v1.FencingTokens.series:type_name -> pontoon.meta.v1.TokenSeries
+	4,  // 28: pontoon.meta.v1.Event.action:type_name -> pontoon.meta.v1.Action
+	24, // 29: pontoon.meta.v1.Event.provenance:type_name -> pontoon.meta.v1.Provenance
+	40, // 30: pontoon.meta.v1.Event.findings:type_name -> pontoon.meta.v1.NewFindings
+	59, // 31: pontoon.meta.v1.Event.anomaly:type_name -> pontoon.meta.v1.AnomalyAlert
+	41, // 32: pontoon.meta.v1.NewFindings.worst:type_name -> pontoon.meta.v1.NewFinding
+	9,  // 33: pontoon.meta.v1.AuditRetention.set:type_name -> pontoon.meta.v1.Stamp
+	60, // 34: pontoon.meta.v1.Defect.kind:type_name -> pontoon.meta.v1.Kind
+	53, // 35: pontoon.meta.v1.Collection.requested:type_name -> pontoon.meta.v1.CycleRequest
+	54, // 36: pontoon.meta.v1.Collection.running:type_name -> pontoon.meta.v1.Cycle
+	52, // 37: pontoon.meta.v1.Collection.linking:type_name -> pontoon.meta.v1.Linking
+	9,  // 38: pontoon.meta.v1.Linking.ended:type_name -> pontoon.meta.v1.Stamp
+	9,  // 39: pontoon.meta.v1.CycleRequest.first:type_name -> pontoon.meta.v1.Stamp
+	9,  // 40: pontoon.meta.v1.CycleRequest.last:type_name -> pontoon.meta.v1.Stamp
+	9,  // 41: pontoon.meta.v1.Cycle.begun:type_name -> pontoon.meta.v1.Stamp
+	5,  // 42: pontoon.meta.v1.Cycle.trigger:type_name -> pontoon.meta.v1.CycleTrigger
+	6,  // 43: pontoon.meta.v1.Cycle.phase:type_name -> pontoon.meta.v1.CyclePhase
+	55, // 44: pontoon.meta.v1.Cycle.count:type_name -> pontoon.meta.v1.CycleCount
+	56, // 45: pontoon.meta.v1.Cycle.kept:type_name -> pontoon.meta.v1.CycleKept
+	7,  // 46: pontoon.meta.v1.Cycle.outcome:type_name -> pontoon.meta.v1.CycleOutcome
+	9,  // 47: pontoon.meta.v1.Cycle.ended:type_name -> pontoon.meta.v1.Stamp
+	53, // 48: pontoon.meta.v1.Cycle.request:type_name -> pontoon.meta.v1.CycleRequest
+	8,  // 49: pontoon.meta.v1.Backup.state:type_name -> pontoon.meta.v1.BackupState
+	9,  // 50: pontoon.meta.v1.Backup.opened:type_name -> pontoon.meta.v1.Stamp
+	9,  // 51: pontoon.meta.v1.Backup.completed:type_name -> pontoon.meta.v1.Stamp
+	9,  // 52: pontoon.meta.v1.Backup.retired:type_name -> pontoon.meta.v1.Stamp
+	53, // [53:53] is the sub-list for method output_type
+	53, // [53:53] is the sub-list for method input_type
+	53, // [53:53] is the sub-list for extension type_name
+	53, // [53:53] is the sub-list for extension extendee
+	0,  // [0:53] is the sub-list for field type_name
 }
 
 func init() { file_pontoon_meta_v1_state_proto_init() }
@@ -5717,7 +5824,7 @@ func file_pontoon_meta_v1_state_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pontoon_meta_v1_state_proto_rawDesc), len(file_pontoon_meta_v1_state_proto_rawDesc)),
 			NumEnums:      9,
-			NumMessages:   48,
+			NumMessages:   50,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
