@@ -244,7 +244,7 @@ func (v *View) MountSource(d Digest, allowed func(repository string) bool) (stri
 // ConfirmContent: nothing references it, and a quarter of its grace period has passed (GC-8).
 func (v *View) NeedsConfirm(repository string, d Digest) (bool, error) {
 	quarter := v.settings().GetGrace() / 4
-	if row := v.manifest(repository, d); row != nil && v.ClusterTime() >= row.GetConfirmed()+quarter &&
+	if row := v.manifestSummary(repository, d); row != nil && v.ClusterTime() >= row.GetConfirmed()+quarter &&
 		!v.hasPrefix(inRepository(nil, rangeTagged, repository, d)) && !v.hasPrefix(inRepository(nil, rangeChild, repository, d)) {
 		return true, v.err
 	}

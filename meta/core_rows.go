@@ -3,6 +3,7 @@ package meta
 import (
 	"bytes"
 	"fmt"
+	"math"
 
 	"google.golang.org/protobuf/proto"
 
@@ -134,17 +135,25 @@ func (r *rows) fail(err error) {
 // list returns at most n items for the rows with a key prefix, starting after the key after, and reports whether there
 // are more. item returns false for a row to skip.
 func list[T any](r *rows, prefix, after []byte, n int, item func(rest, value []byte) (T, bool)) (out []T, more bool, err error) {
+	return listWithin(r, prefix, after, n, math.MaxInt, item)
+}
+
+// listWithin is like list, but also ends after the item at which the encoded rows exceed maxBytes.
+func listWithin[T any](
+	r *rows, prefix, after []byte, n, maxBytes int, item func(rest, value []byte) (T, bool),
+) (out []T, more bool, err error) {
 	size := len(prefix)
 	r.scan(prefix, after, func(k, v []byte) bool {
 		it, ok := item(k[size:], v)
 		if !ok {
 			return true
 		}
-		if len(out) >= n {
+		if len(out) >= n || maxBytes < 0 {
 			more = true
 			return false
 		}
 		out = append(out, it)
+		maxBytes -= len(v)
 		return true
 	})
 	if r.err != nil {

@@ -43,7 +43,7 @@ func (v *View) PullIsUrgent(repository string, d Digest, now int64) (bool, error
 			return false, v.err
 		}
 		ancestors = slices.Concat(ancestors, v.parents(repository, ancestors[i], maxAncestors))
-		if subject := v.manifest(repository, ancestors[i]).GetSubject(); len(subject) > 0 {
+		if subject := v.manifestSummary(repository, ancestors[i]).GetSubject(); len(subject) > 0 {
 			ancestors = append(ancestors, Digest(subject))
 		}
 	}

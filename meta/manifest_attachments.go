@@ -7,7 +7,7 @@ func (v *View) Attached(repository string, subject Digest, n int) (out []Digest,
 			out = append(out, Digest(d))
 		}
 	}
-	referrers, _, err := v.Referrers(repository, subject, "", ReferrerCursor{}, n)
+	referrers, err := v.ReferrerSummaries(repository, subject, "", n)
 	for _, r := range referrers {
 		out = append(out, r.Digest)
 	}

@@ -108,19 +108,26 @@ func (r *rows) body(d Digest) []byte {
 // hasAmbiguousKeys reports whether a manifest or one of its descriptors spells a significant key with different
 // capitalization. Go clients read "Layers" as "layers"; other clients and ParseManifest do not.
 func hasAmbiguousKeys(body []byte) bool {
-	var top map[string]any
-	_ = json.Unmarshal(body, &top) // a body that cannot be parsed has no keys to check
-	all := []any{top, top["config"]}
+	// Other values stay encoded, because nested maps take up to 70 times their size.
+	var top jsonObject
+	_ = json.Unmarshal(body, &top) // a value of another type, here and below, has no keys to check
+	all := []json.RawMessage{top["config"]}
 	for _, list := range []string{"layers", "manifests"} {
-		descriptors, _ := top[list].([]any)
+		var descriptors []json.RawMessage
+		_ = json.Unmarshal(top[list], &descriptors)
 		all = append(all, descriptors...)
 	}
-	for _, each := range all {
-		fields, _ := each.(map[string]any)
-		for key := range fields {
-			if slices.ContainsFunc(significantKeys, func(k string) bool { return k != key && strings.EqualFold(k, key) }) {
-				return true
-			}
+	return top.hasAmbiguousKey() || slices.ContainsFunc(all, func(descriptor json.RawMessage) bool {
+		var fields jsonObject
+		_ = json.Unmarshal(descriptor, &fields)
+		return fields.hasAmbiguousKey()
+	})
+}
+
+func (o jsonObject) hasAmbiguousKey() bool {
+	for key := range o {
+		if slices.ContainsFunc(significantKeys, func(k string) bool { return k != key && strings.EqualFold(k, key) }) {
+			return true
 		}
 	}
 	return false

@@ -2,6 +2,7 @@ package meta
 
 import (
 	"bytes"
+	"math"
 	"slices"
 
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
@@ -27,6 +28,12 @@ type ManifestItem struct {
 
 // Manifests lists at most n manifests of a repository in digest order, starting after the given digest.
 func (v *View) Manifests(repository string, after Digest, n int) (rows []ManifestItem, more bool, err error) {
+	return v.listManifests(repository, after, n, func(key, value []byte, row *metav1.Manifest) bool { return v.decode(key, value, row) })
+}
+
+func (v *View) listManifests(
+	repository string, after Digest, n int, decode func(key, value []byte, row *metav1.Manifest) bool,
+) (rows []ManifestItem, more bool, err error) {
 	if err := v.checkVisible(repository, metav1.Noun_NOUN_REPOSITORY); err != nil {
 		return nil, false, err
 	}
@@ -34,7 +41,7 @@ func (v *View) Manifests(repository string, after Digest, n int) (rows []Manifes
 	return list(&v.rows, prefix, afterDigest(prefix, after), n, func(rest, value []byte) (ManifestItem, bool) {
 		it := ManifestItem{Manifest: &metav1.Manifest{}}
 		it.Digest, _ = cutDigest(rest)
-		return it, v.decode(rest, value, it.Manifest)
+		return it, decode(rest, value, it.Manifest)
 	})
 }
 
@@ -82,6 +89,29 @@ type ReferrerItem struct {
 func (v *View) Referrers(
 	repository string, subject Digest, artifactType string, after ReferrerCursor, n int,
 ) (rows []ReferrerItem, more bool, err error) {
+	return v.ReferrersWithin(repository, subject, artifactType, after, n, math.MaxInt)
+}
+
+// ReferrerSummaries returns the first n Referrers without their annotations, which can take most of a megabyte for each.
+func (v *View) ReferrerSummaries(repository string, subject Digest, artifactType string, n int) (all []ReferrerItem, _ error) {
+	var after ReferrerCursor
+	for {
+		rows, more, err := v.ReferrersWithin(repository, subject, artifactType, after, n-len(all), MaxInlineBody)
+		for _, row := range rows {
+			row.Annotations = nil
+			all = append(all, row)
+			after = ReferrerCursor{ArtifactType: row.ArtifactType, Digest: row.Digest}
+		}
+		if !more || len(all) >= n {
+			return all, err
+		}
+	}
+}
+
+// ReferrersWithin is like Referrers, but also ends the page once its encoded rows exceed maxBytes.
+func (v *View) ReferrersWithin(
+	repository string, subject Digest, artifactType string, after ReferrerCursor, n, maxBytes int,
+) (rows []ReferrerItem, more bool, err error) {
 	if err := v.checkVisible(repository, metav1.Noun_NOUN_REPOSITORY); err != nil {
 		if KindOf(err) == metav1.Kind_KIND_UNKNOWN {
 			return nil, false, nil
@@ -110,7 +140,7 @@ func (v *View) Referrers(
 		}
 	}
 	cut := len(all) - len(prefix)
-	return list(&v.rows, prefix, low, n, func(rest, value []byte) (ReferrerItem, bool) {
+	return listWithin(&v.rows, prefix, low, n, maxBytes, func(rest, value []byte) (ReferrerItem, bool) {
 		it := ReferrerItem{ArtifactType: artifactType, Referrer: &metav1.Referrer{}}
 		if cut == 0 {
 			it.ArtifactType, rest = cutName(rest)

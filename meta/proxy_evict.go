@@ -104,7 +104,7 @@ type FetchedImage struct {
 // continue; it is empty at the end.
 func (p Proxies) Images(repository string, after Digest, n int) (out []FetchedImage, next Digest, err error) {
 	v := p.v
-	manifests, more, err := v.Manifests(repository, after, n)
+	manifests, more, err := v.ManifestSummaries(repository, after, n)
 	if err != nil {
 		return nil, "", err
 	}

@@ -101,7 +101,7 @@ func (r *repositoryService) ListManifests(ctx context.Context, req *adminv1.List
 		if _, err := v.Repository(req.GetRepository()); err != nil {
 			return err
 		}
-		rows, more, err := v.Manifests(req.GetRepository(), after, n)
+		rows, more, err := v.ManifestSummaries(req.GetRepository(), after, n)
 		if err != nil {
 			return err
 		}

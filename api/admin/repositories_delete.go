@@ -230,7 +230,7 @@ func describeManifestDeletion(v *meta.View, repository string, d meta.Digest, ou
 			out.Users = append(out.Users, u.String())
 		}
 	}
-	referrers, _, err := v.Referrers(repository, d, "", meta.ReferrerCursor{}, maxNamesPerManifest)
+	referrers, err := v.ReferrerSummaries(repository, d, "", maxNamesPerManifest)
 	if err != nil {
 		return err
 	}

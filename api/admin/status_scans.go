@@ -64,7 +64,7 @@ func unreadVEX(v *meta.View, repository string, platform meta.Digest, report *me
 			out = append(out, fmt.Sprintf("the VEX document in %s was not read: %s", meta.Digest(d.GetManifest()), d.GetTrouble()))
 		}
 	}
-	referrers, _, err := v.Referrers(repository, platform, "application/vnd.openvex+json", meta.ReferrerCursor{}, maxNamesPerManifest)
+	referrers, err := v.ReferrerSummaries(repository, platform, "application/vnd.openvex+json", maxNamesPerManifest)
 	for _, r := range referrers {
 		if report.GetScanned() != nil && pushed(r.Digest) > newest {
 			return append(out, fmt.Sprintf("the VEX document in %s is not read yet", r.Digest)), err

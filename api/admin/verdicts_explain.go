@@ -177,7 +177,7 @@ func (e *explanation) addFindings(platform meta.Digest, r *adminv1.ScanReport) e
 
 // addReferrers adds the referrers that no scan has read, except signatures.
 func (e *explanation) addReferrers() error {
-	all, _, err := e.Referrers(e.repository, e.image, "", meta.ReferrerCursor{}, maxNamesPerManifest)
+	all, err := e.ReferrerSummaries(e.repository, e.image, "", maxNamesPerManifest)
 	for _, r := range all {
 		known := slices.ContainsFunc(e.out.GetAttachments(), func(a *adminv1.Attachment) bool { return a.GetDigest() == r.Digest.String() })
 		if !known && !meta.IsSignatureType(r.ArtifactType) {

@@ -105,7 +105,7 @@ func (r *Reader) manifest(ctx context.Context, d meta.Digest) *manifest {
 	if m := r.manifests[d]; m != nil || d == "" {
 		return m
 	}
-	row, err := r.view.Manifest(r.repository, d)
+	row, err := r.view.ManifestSummary(r.repository, d)
 	if !r.found(err) {
 		return nil
 	}

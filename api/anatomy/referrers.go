@@ -80,7 +80,7 @@ func (r *Reader) attachments(manifestDigest meta.Digest) (out []attachment) {
 	for _, d := range signatures {
 		out = append(out, attachment{digest: d})
 	}
-	rows, _, err := r.view.Referrers(r.repository, manifestDigest, "", meta.ReferrerCursor{}, maxReferrers+1)
+	rows, err := r.view.ReferrerSummaries(r.repository, manifestDigest, "", maxReferrers+1)
 	r.found(err)
 	for _, row := range rows {
 		out = append(out, attachment{digest: row.Digest})

@@ -41,14 +41,20 @@ type manifestFields struct {
 	SchemaVersion           int
 	MediaType, ArtifactType string
 	Config                  struct{ MediaType string }
-	Manifests               []json.RawMessage
+	Manifests               []struct{}
 	Subject                 *struct{ Digest digest.Digest }
-	Annotations             map[string]string
 }
 
 func (m Manifest) fields() (fields manifestFields) {
 	_ = json.Unmarshal(m.Body, &fields) // the recipient validates the manifest
 	return fields
+}
+
+// annotations is separate from fields, because annotations are rarely needed and can take many times their size.
+func (m Manifest) annotations() map[string]string {
+	var fields struct{ Annotations map[string]string }
+	_ = json.Unmarshal(m.Body, &fields) // the recipient validates the manifest
+	return fields.Annotations
 }
 
 // mediaType returns the type of a manifest that was served as the given type, which may be empty or wrong. The manifest's
@@ -194,7 +200,7 @@ func (c *Client) getManifest(ctx context.Context, repository, ref string) (Manif
 		return Manifest{}, err
 	}
 	m := Manifest{Digest: resp.contentDigest()}
-	if m.Body, err = resp.read(MaxManifest); err != nil {
+	if m.Body, err = resp.readWith(c.readAll, MaxManifest); err != nil {
 		return Manifest{}, err
 	}
 	if isDigest(ref) {

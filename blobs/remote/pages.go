@@ -104,7 +104,7 @@ func (c *Client) getPage(ctx context.Context, r *request, retry bool) (resp *res
 	}
 	for retries := 0; ; retries++ {
 		if resp, err = c.do(ctx, r); err == nil {
-			body, err = resp.read(maxPage)
+			body, err = resp.readWith(c.readAll, maxPage)
 		}
 		wait := max(RetryAfter(err), firstPageDelay<<min(retries, maxPageRetries))
 		transient := (errors.Is(err, ErrLimited) && retries < 2*maxPageRetries) ||

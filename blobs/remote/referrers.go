@@ -193,7 +193,7 @@ func (c *Client) updateFallbackTag(ctx context.Context, repository string, m Man
 	if add {
 		listed = append(listed, v1.Descriptor{
 			MediaType: m.MediaType, Digest: d, Size: int64(len(m.Body)),
-			ArtifactType: cmp.Or(fields.ArtifactType, fields.Config.MediaType), Annotations: fields.Annotations,
+			ArtifactType: cmp.Or(fields.ArtifactType, fields.Config.MediaType), Annotations: m.annotations(),
 		})
 	}
 	body, err := json.Marshal(v1.Index{Versioned: specs.Versioned{SchemaVersion: 2}, MediaType: v1.MediaTypeImageIndex, Manifests: listed})

@@ -42,6 +42,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"maps"
 	"math"
 	"net/http"
@@ -130,6 +131,8 @@ type Client struct {
 	header http.Header
 	// onPage is the function set by OnPage.
 	onPage func()
+	// readAll is the function set by WithReadAll, or nil.
+	readAll func(io.Reader) ([]byte, error)
 }
 
 // registry is the state that a client shares with the clients derived from it by Limited and With.
@@ -252,6 +255,14 @@ func (c *Client) OnPage(f func()) *Client {
 	observed := *c
 	observed.onPage = f
 	return &observed
+}
+
+// WithReadAll returns a client that reads manifests and the pages of lists with readAll instead of io.ReadAll, so that the caller can
+// limit their memory. Its errors wrap those of readAll.
+func (c *Client) WithReadAll(readAll func(io.Reader) ([]byte, error)) *Client {
+	derived := *c
+	derived.readAll = readAll
+	return &derived
 }
 
 // Budget returns the latest known rate limit state, as reported to this client or learned through Config.Shared.

@@ -6,6 +6,7 @@ import (
 	"compress/gzip"
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"net/http"
 	"net/http/httptrace"
@@ -261,26 +262,32 @@ func isMisaddressedUpload(location, from *url.URL) bool {
 }
 
 // read returns the body and closes it. If the body has more than limit bytes, it returns the first ones and an error.
-func (resp *response) read(limit int64) ([]byte, error) {
+func (resp *response) read(limit int64) ([]byte, error) { return resp.readWith(nil, limit) }
+
+// readWith is like read, but uses readAll unless that is nil.
+func (resp *response) readWith(readAll func(io.Reader) ([]byte, error), limit int64) ([]byte, error) {
+	if readAll == nil {
+		readAll = io.ReadAll
+	}
 	defer resp.Body.Close()
 	deadline := time.AfterFunc(bodyTimeoutFactor*resp.watchdog.timeout, resp.watchdog.expire)
 	defer deadline.Stop()
-	body, err := readAtMost(resp.Body, limit)
+	body, err := readAtMost(readAll, resp.Body, limit)
 	if err != nil || len(body) == 0 || !strings.EqualFold(resp.Header.Get("Content-Encoding"), "gzip") {
 		return body, err
 	}
 	plain, err := gzip.NewReader(bytes.NewReader(body)) // the server ignored Accept-Encoding
 	if err == nil {
-		body, err = readAtMost(plain, limit)
+		body, err = readAtMost(readAll, plain, limit)
 	}
 	if err != nil && !errors.Is(err, ErrUnsupported) {
-		return nil, newError(ErrUnavailable, "decompress the response: %v", err)
+		return nil, fmt.Errorf("%w: %w", newError(ErrUnavailable, "decompress the response"), err)
 	}
 	return body, err
 }
 
-func readAtMost(r io.Reader, limit int64) ([]byte, error) {
-	body, err := io.ReadAll(io.LimitReader(r, limit+1))
+func readAtMost(readAll func(io.Reader) ([]byte, error), r io.Reader, limit int64) ([]byte, error) {
+	body, err := readAll(io.LimitReader(r, limit+1))
 	if int64(len(body)) > limit {
 		return body[:limit], newError(ErrUnsupported, "the response has more than %d bytes", limit)
 	}

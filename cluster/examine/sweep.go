@@ -37,7 +37,7 @@ func (t *term) advanceSweep(v *meta.View, s *sweep) error {
 			return err
 		}
 		if len(policy.GetSigners()) > 0 && (!s.several || s.repository != s.prefix) {
-			rows, more, err := v.Manifests(s.repository, s.after, left)
+			rows, more, err := v.ManifestSummaries(s.repository, s.after, left)
 			if err := ignoreNotFound(err); err != nil {
 				return err
 			}

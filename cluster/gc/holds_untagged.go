@@ -57,7 +57,7 @@ func (hc *holdCounter) rememberRelated(v *meta.View, at manifestRef) error {
 	for _, child := range hc.untagged[at].GetChildren() {
 		related = append(related, meta.Digest(child))
 	}
-	referrers, _, err := v.Referrers(at.repository, at.digest, "", meta.ReferrerCursor{}, maxUsers)
+	referrers, err := v.ReferrerSummaries(at.repository, at.digest, "", maxUsers)
 	if err != nil {
 		return err
 	}

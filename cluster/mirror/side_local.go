@@ -195,7 +195,7 @@ func (s localSide) Manifest(ctx context.Context, repository string, d meta.Diges
 func (s localSide) Referrers(ctx context.Context, repository string, subject meta.Digest) (all []meta.Digest, err error) {
 	const limit = 16 * pageSize // more than one copy operation accepts
 	err = s.read(ctx, repository, func(v *meta.View) error {
-		rows, _, err := v.Referrers(repository, subject, "", meta.ReferrerCursor{}, limit)
+		rows, err := v.ReferrerSummaries(repository, subject, "", limit)
 		for _, row := range rows {
 			all = append(all, row.Digest)
 		}

@@ -136,7 +136,7 @@ func (p *pipeline) isRecent(wallTime int64) bool { return time.Since(time.Unix(0
 func (p *pipeline) recentImages(repository string) lister {
 	var after meta.Digest
 	return func(v *meta.View) (images []meta.Digest, more bool, err error) {
-		rows, more, err := v.Manifests(repository, after, pageSize)
+		rows, more, err := v.ManifestSummaries(repository, after, pageSize)
 		for _, row := range rows {
 			after = row.Digest
 			pulls, err := v.Pulls(repository, after)

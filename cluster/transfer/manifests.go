@@ -4,8 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 
 	godigest "github.com/opencontainers/go-digest"
+	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 
 	"github.com/pontoon-registry/pontoon/blobs/remote"
 	"github.com/pontoon-registry/pontoon/meta"
@@ -120,9 +122,33 @@ func (ic *imageCopy) readAt(ctx context.Context, reader Reader, repository strin
 	return parse(got)
 }
 
+// largeParsing lets the process parse one large manifest at a time. That can take 20 times the manifest's size, and each of many
+// mirrors copies several images at once.
+var largeParsing sync.Mutex
+
+// parseFacts is meta.ParseCopiedManifest with limited memory. Of the annotations, it keeps only the creation date.
+func parseFacts(m Manifest) (*meta.Facts, map[meta.Digest]int64, error) {
+	if len(m.Body) > meta.MaxInlineBody {
+		largeParsing.Lock()
+		defer largeParsing.Unlock()
+	}
+	facts, sizes, err := meta.ParseCopiedManifest(m.MediaType, m.Body)
+	if err != nil {
+		return nil, nil, err
+	}
+	var kept []*metav1.Annotation
+	for _, a := range facts.Annotations {
+		if a.GetKey() == v1.AnnotationCreated {
+			kept = append(kept, a)
+		}
+	}
+	facts.Annotations = kept
+	return facts, sizes, nil
+}
+
 // parse verifies a manifest's digest and validates it like a pushed manifest.
 func parse(got Manifest) (*manifest, error) {
-	facts, sizes, err := meta.ParseCopiedManifest(got.MediaType, got.Body)
+	facts, sizes, err := parseFacts(got)
 	// The digest of a signed schema 1 manifest is not the hash of its bytes. The parser's error is clearer.
 	actual := algorithm(got.Digest).FromBytes(got.Body)
 	if meta.KindOf(err) != metav1.Kind_KIND_UNSUPPORTED && actual.String() != got.Digest.String() {

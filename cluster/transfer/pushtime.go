@@ -65,7 +65,7 @@ func EstimatePushTime(ctx context.Context, from Source, repository string, m Man
 // creationTime returns the creation date, in Unix nanoseconds, from an image's configuration, one of its platforms, or
 // its annotations. It returns 0 if there is none.
 func creationTime(ctx context.Context, from Source, repository string, m Manifest, withPlatforms bool) (created int64, err error) {
-	facts, _, parseErr := meta.ParseCopiedManifest(m.MediaType, m.Body)
+	facts, _, parseErr := parseFacts(m)
 	if parseErr != nil {
 		return 0, nil // an invalid manifest has no date
 	}
