@@ -13,6 +13,7 @@ import (
 
 	"github.com/pontoon-registry/pontoon/api/anatomy"
 	"github.com/pontoon-registry/pontoon/api/await"
+	"github.com/pontoon-registry/pontoon/api/internal/budget"
 	"github.com/pontoon-registry/pontoon/api/redact"
 	"github.com/pontoon-registry/pontoon/meta"
 	"github.com/pontoon-registry/pontoon/meta/field"
@@ -117,6 +118,8 @@ type Config struct {
 	ProjectCreators []string
 	// NoACME means that this node does not request certificates by ACME.
 	NoACME bool
+	// Memory is the node's memory budget for requests. By default there is no limit.
+	Memory budget.Budget
 	// Lifecycle holds the dependencies of the trash and of retention.
 	Lifecycle Lifecycle
 	// Applied waits until this node has applied a log index. If nil, FeedService is unimplemented.
@@ -178,11 +181,11 @@ func New(c Config) (http.Handler, error) {
 	mux, guard := http.NewServeMux(), interceptor{c.Closed, c.Ledger, c.Audit, c.ProjectCreators}
 	for _, newHandler := range newServices(c) {
 		path, handler := newHandler(connect.WithInterceptors(guard), connect.WithReadMaxBytes(maxRequestBytes))
-		mux.Handle(path, handler)
+		mux.Handle(path, withMemoryBudget(c.Memory, maxRequestBytes, handler))
 		for procedure, m := range methods {
 			if m.maxBytes > 0 && strings.HasPrefix(procedure, path) {
 				_, large := newHandler(connect.WithInterceptors(guard), connect.WithReadMaxBytes(m.maxBytes))
-				mux.Handle(guard.authorizeBeforeDecoding(procedure, large))
+				mux.Handle(guard.authorizeBeforeDecoding(procedure, withMemoryBudget(c.Memory, m.maxBytes, large)))
 			}
 		}
 	}

@@ -14,6 +14,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/pontoon-registry/pontoon/api/auth"
+	"github.com/pontoon-registry/pontoon/api/internal/budget"
 	"github.com/pontoon-registry/pontoon/meta/policy"
 )
 
@@ -50,6 +51,8 @@ type Config struct {
 	Logins *auth.Authenticator
 	// OnPanic logs and counts a panic. It is called during recovery, so the stack is available. Required.
 	OnPanic func(r *http.Request, cause any)
+	// Memory is the node's memory budget for requests. By default there is no limit.
+	Memory budget.Budget
 	// Log receives other internal errors. Default: discard.
 	Log *slog.Logger
 }
@@ -177,7 +180,9 @@ func (c *Console) serve(v *visit, h handler, open bool) error {
 	case identifyErr != nil && !open:
 		return identifyErr
 	}
-	if err := v.readForm(); err != nil { // before acquiring a slot, which a slow client would hold
+	memory := c.cfg.Memory.AdminRequests.Reserve()
+	defer memory.Release()
+	if err := v.readForm(&memory); err != nil { // before acquiring a slot, which a slow client would hold
 		return err
 	}
 	if !open {
@@ -186,6 +191,7 @@ func (c *Console) serve(v *visit, h handler, open bool) error {
 		}
 		defer v.releaseSlot()
 	}
+	memory.Release()   // the handler's API calls reserve from the same pool
 	handlerVisit := *v // a copy, so that a context cancelled by the handler does not affect the error page
 	return h(&handlerVisit)
 }

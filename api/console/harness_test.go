@@ -88,7 +88,7 @@ func newHarnessWith(t testing.TB, logins auth.Config, changes ...func(*admin.Con
 	g.openLogins(logins, &services)
 	operators, err := admin.New(services)
 	g.must(err)
-	g.console, err = New(Config{Logins: g.logins, Operators: operators, OnPanic: func(r *http.Request, cause any) {
+	g.console, err = New(Config{Logins: g.logins, Operators: operators, Memory: services.Memory, OnPanic: func(r *http.Request, cause any) {
 		t.Errorf("%s panics: %v\n%s", r.URL, cause, debug.Stack())
 	}})
 	g.must(err)

@@ -8,6 +8,7 @@ import (
 
 	"connectrpc.com/connect"
 
+	"github.com/pontoon-registry/pontoon/api/internal/budget"
 	"github.com/pontoon-registry/pontoon/meta"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
@@ -112,6 +113,9 @@ func statusOf(err error) int {
 	if !connect.IsWireError(err) && connect.CodeOf(err) == connect.CodeUnknown {
 		return http.StatusInternalServerError
 	}
+	if coded, ok := errors.AsType[*connect.Error](err); ok && coded.Meta().Get("Retry-After") != "" {
+		return http.StatusTooManyRequests
+	}
 	switch connect.CodeOf(err) {
 	case connect.CodeInvalidArgument, connect.CodeOutOfRange:
 		return http.StatusBadRequest
@@ -187,6 +191,9 @@ func (v *visit) fail(err error) {
 		}
 		_ = v.redirect(v.loginLink()) // never fails
 		return
+	}
+	if page.Status == http.StatusTooManyRequests {
+		v.w.Header().Set("Retry-After", budget.RetryAfter) // unless err has a value
 	}
 	v.setRetryAfter(err)
 	page.Cluster = page.Status >= http.StatusServiceUnavailable && !v.user.anonymous()

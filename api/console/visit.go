@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"io"
 	"net/http"
 	"net/url"
 	"slices"
@@ -12,6 +13,7 @@ import (
 
 	"connectrpc.com/connect"
 
+	"github.com/pontoon-registry/pontoon/api/internal/budget"
 	"github.com/pontoon-registry/pontoon/meta/units"
 )
 
@@ -62,7 +64,7 @@ func (v *visit) form(name string) string { return cleanInput(v.r.PostForm.Get(na
 // cleanInput trims user input and makes it valid UTF-8, which the API requires.
 func cleanInput(s string) string { return strings.TrimSpace(strings.ToValidUTF8(s, "\uFFFD")) }
 
-func (v *visit) readForm() error {
+func (v *visit) readForm(memory *budget.Reservation) error {
 	if v.r.Method != http.MethodPost {
 		return nil
 	}
@@ -70,8 +72,14 @@ func (v *visit) readForm() error {
 	if v.user.anonymous() {
 		limit = maxAnonymousFormSize
 	}
-	v.r.Body = http.MaxBytesReader(v.w, v.r.Body, limit)
+	body := http.MaxBytesReader(v.w, v.r.Body, limit)
+	v.r.Body = io.NopCloser(memory.Body(v.w, v.r, body))
 	err := v.r.ParseForm()
+	if errors.Is(err, budget.ErrExhausted) {
+		memory.Release()
+		_, _ = io.Copy(io.Discard, body) // browsers read no response until they have sent the form
+		return newConsoleError(http.StatusTooManyRequests, "frame.busy")
+	}
 	if _, ok := errors.AsType[*http.MaxBytesError](err); ok {
 		return cmp.Or(v.user.ended, newConsoleError(http.StatusRequestEntityTooLarge, "frame.form.large", units.Bytes(limit)))
 	}

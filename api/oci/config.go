@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/pontoon-registry/pontoon/api/internal/budget"
 	"github.com/pontoon-registry/pontoon/api/internal/uploadid"
 	"github.com/pontoon-registry/pontoon/api/proxy"
 	"github.com/pontoon-registry/pontoon/api/push"
@@ -122,6 +123,8 @@ type Config struct {
 	// Limit applies the rate limit to an authorized request. An error from Limit or Access that has the method
 	// RetryAfter() string results in 429. If nil, there is no limit.
 	Limit func(*http.Request, policy.Identity) error
+	// Memory is the node's memory budget for requests. By default there is no limit.
+	Memory budget.Budget
 	// RequestID returns the request's ID for the audit log. It may be nil.
 	RequestID func(context.Context) string
 	// Log receives the details that are withheld from clients. By default they are discarded.

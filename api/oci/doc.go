@@ -10,6 +10,7 @@
 //     writer, and a later request interrupts the earlier one (BLOB-6).
 //   - HEAD of a blob or manifest makes no storage call. Memory use does not grow with layer size (BLOB-1). A manifest has
 //     at most meta.MaxManifest bytes.
+//   - Manifests and lists reserve their memory from Config.Memory, after authorization. A request that gets none ends with 429.
 //   - A slow push is never interrupted while it makes progress. A body that is idle for Config.IdleTimeout is, after the
 //     received bytes are saved.
 //   - Content whose existence was confirmed to a caller who may push is kept for the grace period (GC-8).

@@ -2,6 +2,7 @@ package oci
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -14,6 +15,7 @@ import (
 	"time"
 
 	"github.com/pontoon-registry/pontoon/api/await"
+	"github.com/pontoon-registry/pontoon/api/internal/budget"
 	"github.com/pontoon-registry/pontoon/api/push"
 	"github.com/pontoon-registry/pontoon/api/suggest"
 	"github.com/pontoon-registry/pontoon/meta"
@@ -61,6 +63,8 @@ type call struct {
 	identity policy.Identity
 	// required lists the permissions that the endpoint needs.
 	required []policy.Access
+	// memory starts in the pool for listings, and moves to another pool when the request reads a manifest.
+	memory budget.Reservation
 	// minRevision is the value of the Pontoon-Min-Revision header.
 	minRevision uint64
 	// sent is true once the response header is written. stale is true once the request has read a View without a quorum.
@@ -130,7 +134,7 @@ func New(c Config) (*Handler, error) {
 
 // ServeHTTP handles one request. It is the only place that writes errors.
 func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	c := &call{Handler: h, w: w, r: r, query: parseQuery(r.URL)}
+	c := &call{Handler: h, w: w, r: r, query: parseQuery(r.URL), memory: h.Memory.Listings.Reserve()}
 	c.setHeader("Docker-Distribution-Api-Version", "registry/2.0")
 	for _, text := range h.Warnings {
 		w.Header().Add("Warning", warning(text))
@@ -140,7 +144,7 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	c.countPull(err)
 	switch {
 	case err == nil:
-	case isEarlyRejection(err) && c.target != targetManifest && r.ProtoMajor == 1 && r.ContentLength != 0:
+	case c.leftBodyUnread(err) && r.ProtoMajor == 1 && r.ContentLength != 0:
 		c.rejectAndDrain(err)
 	default:
 		c.writeError(c.withChallenge(err))
@@ -158,6 +162,7 @@ func parseQuery(u *url.URL) url.Values {
 }
 
 func (c *call) serve() error {
+	defer c.memory.Release()
 	var err error
 	if c.route, err = parseRoute(c.r.URL.Path); err != nil {
 		return err
@@ -190,6 +195,14 @@ func (c *call) serve() error {
 }
 
 func isWrite(method string) bool { return method != http.MethodGet && method != http.MethodHead }
+
+// leftBodyUnread reports whether err may have ended the request while the client is still sending a large body.
+func (c *call) leftBodyUnread(err error) bool {
+	if c.target == targetManifest {
+		return errors.Is(err, budget.ErrExhausted)
+	}
+	return isEarlyRejection(err)
+}
 
 // isEarlyRejection reports whether err comes from a quota, a freeze, a rename, a proxy or Config.ReadOnly. These can reject a
 // request before its body is read.
@@ -374,7 +387,8 @@ func (c *call) writeJSON(status int, mediaType string, body []byte) error {
 	if c.r.Method == http.MethodHead {
 		return nil
 	}
-	if _, err := c.w.Write(body); err != nil {
+	c.memory.Resize(int64(len(body)))
+	if _, err := c.memory.Send(c.w, body); err != nil {
 		return clientGone(err)
 	}
 	return nil

@@ -57,7 +57,8 @@ func (c *call) listTags() error {
 	if all {
 		l.n = tagBatchSize
 	}
-	if err = l.readTags(); c.mayFetch() {
+	err = l.readPage(l.readTags)
+	if c.mayFetch() {
 		err = l.proxyTags(all, err)
 	}
 	if err != nil {
@@ -72,10 +73,24 @@ func (c *call) listTags() error {
 	}{c.requestedName(), l.names})
 }
 
+// readPage fills the page by calling read. Most lists are far shorter than the page size that clients request, so it reserves the
+// memory for a long page only if one batch is not enough.
+func (l *nameList) readPage(read func(n int) error) error {
+	err := read(min(l.n, tagBatchSize))
+	if err != nil || !l.more || l.n <= tagBatchSize {
+		return err
+	}
+	l.names = []string{}
+	if err := l.reserve(l.n * nameCost); err != nil {
+		return err
+	}
+	return read(l.n)
+}
+
 // readTags reads the next n tags after last.
-func (l *nameList) readTags() error {
+func (l *nameList) readTags(n int) error {
 	return l.view(false, func(v *meta.View) error {
-		if _, err := v.Repository(l.name); err != nil || l.n == 0 {
+		if _, err := v.Repository(l.name); err != nil || n == 0 {
 			return err
 		}
 		if l.last == "" {
@@ -83,7 +98,7 @@ func (l *nameList) readTags() error {
 				return err
 			}
 		}
-		names, more, err := v.TagNames(l.name, l.last, l.n)
+		names, more, err := v.TagNames(l.name, l.last, n)
 		l.names, l.more = append(l.names, names...), more
 		return err
 	})
@@ -114,7 +129,7 @@ func (l *nameList) streamTags() error {
 			return nil
 		}
 		body, l.last, l.names = body[:0], l.names[len(l.names)-1], l.names[:0]
-		if err := l.readTags(); err != nil {
+		if err := l.readTags(l.n); err != nil {
 			return err
 		}
 	}
@@ -127,16 +142,7 @@ func (c *call) listRepositories() error {
 	if err != nil {
 		return err
 	}
-	err = c.view(false, func(v *meta.View) error {
-		rights, err := v.Access().Rights(c.identity)
-		if err != nil || l.n == 0 {
-			return err
-		}
-		rows, more, err := v.Access().Repositories(rights, l.last, l.n)
-		l.names, l.more = append(l.names, rows...), more
-		return err
-	})
-	if err != nil {
+	if err := l.readPage(l.readRepositories); err != nil {
 		return err
 	}
 	return l.write("/v2/_catalog", struct {
@@ -144,8 +150,24 @@ func (c *call) listRepositories() error {
 	}{l.names})
 }
 
+// readRepositories reads the next n repositories after last.
+func (l *nameList) readRepositories(n int) error {
+	return l.view(false, func(v *meta.View) error {
+		rights, err := v.Access().Rights(l.identity)
+		if err != nil || n == 0 {
+			return err
+		}
+		rows, more, err := v.Access().Repositories(rights, l.last, n)
+		l.names, l.more = append(l.names, rows...), more
+		return err
+	})
+}
+
 // write sends the list, with a Link header if more pages follow.
 func (l *nameList) write(path string, list any) error {
+	if err := l.reserve(encodingCost * listSize(l.names)); err != nil {
+		return err
+	}
 	if l.more && len(l.names) > 0 {
 		l.setNextLink(path, url.Values{"n": {strconv.Itoa(l.n)}, "last": {l.names[len(l.names)-1]}})
 	}

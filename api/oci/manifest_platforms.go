@@ -10,6 +10,9 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
+// maxMissingNames limits the manifests that an error response lists.
+const maxMissingNames = 100
+
 // Platform is an image's architecture and operating system, as spelled in an index.
 type Platform struct{ Architecture, OS string }
 
@@ -36,7 +39,7 @@ func (m pushedManifest) checkPlatforms() error {
 	}
 	cause := unknown(metav1.Noun_NOUN_MANIFEST,
 		"manifest: %d manifests of required platforms are not in repository %s; push them first", len(missing), m.name)
-	cause.Names = missing
+	cause.Names = missing[:min(len(missing), maxMissingNames)]
 	return cause
 }
 

@@ -8,6 +8,7 @@ import (
 	"net/url"
 	"slices"
 
+	"github.com/pontoon-registry/pontoon/api/internal/budget"
 	"github.com/pontoon-registry/pontoon/api/push"
 	"github.com/pontoon-registry/pontoon/meta"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
@@ -103,15 +104,18 @@ func (c *call) parseTags(tag string) ([]string, error) {
 	return tags, nil
 }
 
-// manifestBody reads a body of at most meta.MaxManifest bytes.
+// manifestBody reads a body of at most meta.MaxManifest bytes, and reserves the memory for pushing it.
 func (c *call) manifestBody() ([]byte, error) {
 	tooLarge := meta.Refuse(metav1.Kind_KIND_TOO_LARGE, metav1.Noun_NOUN_MANIFEST,
 		"manifest: expected at most %d bytes, got more", meta.MaxManifest)
 	if c.r.ContentLength > meta.MaxManifest {
 		return nil, tooLarge
 	}
-	body, err := io.ReadAll(io.LimitReader(newBody(c), meta.MaxManifest+1))
+	c.memory = c.Memory.LargeManifests.Reserve() // the allowance covers the body of any other manifest
+	body, err := io.ReadAll(io.LimitReader(c.memory.Body(c.w, c.r, newBody(c)), meta.MaxManifest+1))
 	switch {
+	case errors.Is(err, budget.ErrExhausted):
+		return nil, err
 	case errors.Is(err, errStalled):
 		return nil, stalled(fmt.Errorf("manifest: %w", err))
 	case err != nil:
@@ -121,5 +125,5 @@ func (c *call) manifestBody() ([]byte, error) {
 	case len(body) == 0:
 		return nil, invalid(metav1.Noun_NOUN_MANIFEST, "manifest: got an empty body")
 	}
-	return body, nil
+	return body, c.Memory.GrowForManifest(c.r.Context(), &c.memory, body)
 }

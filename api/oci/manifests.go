@@ -101,7 +101,7 @@ func (c *call) lookupManifest(tag string, d meta.Digest, head bool) (*manifestIn
 				return err
 			}
 		}
-		if info.row, err = v.Manifest(c.name, info.digest); err != nil {
+		if info.row, err = v.ManifestSummary(c.name, info.digest); err != nil {
 			return err
 		}
 		if info.row.GetLarge() {
@@ -145,10 +145,16 @@ func (c *call) skipsExistingImages() bool {
 	return strings.Contains(c.r.UserAgent(), "go-containerregistry")
 }
 
-// readManifest reads the body of a large manifest from the store.
+// readManifest reserves memory for the body of a large manifest, and reads it from the store.
 func (b storedBlob) readManifest() ([]byte, error) {
 	if b.row.GetSize() > meta.MaxManifest {
 		return nil, fmt.Errorf("read manifest %s: it has %d bytes", b.digest, b.row.GetSize())
+	}
+	if err := b.memory.MoveTo(b.r.Context(), b.Memory.LargeManifests); err != nil {
+		return nil, err
+	}
+	if err := b.memory.Grow(b.r.Context(), b.row.GetSize()); err != nil {
+		return nil, err
 	}
 	in, err := b.open(span{0, b.row.GetSize()})
 	if err != nil {

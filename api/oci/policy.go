@@ -44,6 +44,9 @@ func (c *call) enforcePolicy(info *manifestInfo) (err error) {
 		if info.body, err = (storedBlob{c, info.digest, info.blob}).readManifest(); err != nil {
 			return c.retryableIfProxied(err)
 		}
+		if err := c.reserveForParsing(info.body); err != nil {
+			return err
+		}
 		if err := c.Ledger.View(c.r.Context(), meta.Read{Local: true}, evaluate); err != nil {
 			return err
 		}

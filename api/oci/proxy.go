@@ -242,11 +242,16 @@ func (l *nameList) proxyTags(all bool, lookupErr error) error {
 	if lookupErr != nil && !l.shouldFetch(lookupErr) {
 		return lookupErr
 	}
+	l.names = []string{}
+	l.memory.Release() // the fetch reserves from the same pool
 	return l.timeUpstream(func(ctx context.Context) error {
 		tags, doubt, err := l.Proxy.Tags(ctx, l.proxied, false)
 		l.setStaleHeaders(doubt)
 		if err != nil {
 			return err
+		}
+		if doubt.Why != "" || l.proxied.Proxy.GetKeepRemovedTags() { // the request has its own copy of the list
+			l.memory.DisableWaiting()
 		}
 		first, found := slices.BinarySearch(tags, l.last)
 		if found {
@@ -256,20 +261,27 @@ func (l *nameList) proxyTags(all bool, lookupErr error) error {
 		if all {
 			l.n = len(tags)
 		}
-		l.names, l.more = append(l.names[:0], tags[:min(l.n, len(tags))]...), len(tags) > l.n
+		if len(tags) > 0 {
+			l.names = tags[:min(l.n, len(tags))]
+		}
+		l.more = len(tags) > l.n
 		return nil
 	})
 }
 
 // proxyReferrers is like proxyTags for the page of referrers that starts at the cursor.
 func (l *referrerList) proxyReferrers(at cursor) error {
+	l.items, l.size, l.full, l.at = nil, indexOverhead, false, cursor{phase: byTag}
+	l.memory.Release() // the fetch reserves from the same pool
 	return l.timeUpstream(func(ctx context.Context) error {
 		all, doubt, err := l.Proxy.Referrers(ctx, l.proxied, l.subject, false)
 		l.setStaleHeaders(doubt)
 		if err != nil {
 			return err
 		}
-		l.items, l.size, l.full, l.at = nil, indexOverhead, false, cursor{phase: byTag}
+		if doubt.Why != "" { // the request has its own copy of the list
+			l.memory.DisableWaiting()
+		}
 		if at.phase == byTag && at.after.Digest != "" {
 			rest, _ := slices.BinarySearchFunc(all, at.after.Digest.String()+"\x00", func(d ocispec.Descriptor, after string) int {
 				return cmp.Compare(d.Digest.String(), after)
@@ -280,8 +292,14 @@ func (l *referrerList) proxyReferrers(at cursor) error {
 			if l.filtered && d.ArtifactType != l.filter {
 				continue
 			}
+			if err := l.reserve(descriptorCost(d)); err != nil {
+				return err
+			}
 			item, err := json.Marshal(d)
-			if err != nil || !l.add(item) {
+			if err != nil {
+				return err
+			}
+			if err := l.add(item); err != nil || l.full {
 				return err
 			}
 			if l.at.after.Digest, err = meta.ParseDigest(d.Digest.String()); err != nil {

@@ -47,13 +47,18 @@ func (h *Handler) PullImage(ctx context.Context, id policy.Identity, repository,
 		Handler: h, route: route{target: targetManifest, name: repository, ref: reference}, w: res, r: req.WithContext(ctx),
 		identity: id, required: []policy.Access{{Repository: repository, Verb: policy.Pull}}, pullOnly: true,
 	}
+	defer c.memory.Release()
 	if err := c.maskStaleNotFound(c.getManifest()); err != nil {
+		return Image{}, err
+	}
+	if err := c.reserveForParsing(res.Bytes()); err != nil {
 		return Image{}, err
 	}
 	var body struct{ Manifests, Layers []ocispec.Descriptor }
 	if err := json.Unmarshal(res.Bytes(), &body); err != nil {
 		return Image{}, invalid(metav1.Noun_NOUN_MANIFEST, "manifest: %v", err)
 	}
+	c.memory.Release() // fetching the layers can take minutes
 	image := Image{Digest: res.header.Get(headerDigest), IsIndex: body.Manifests != nil && body.Layers == nil, Manifests: body.Manifests}
 	d, err := meta.ParseDigest(image.Digest)
 	if err == nil && !image.IsIndex {

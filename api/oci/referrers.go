@@ -11,12 +11,13 @@ import (
 	godigest "github.com/opencontainers/go-digest"
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 
+	"github.com/pontoon-registry/pontoon/api/internal/budget"
 	"github.com/pontoon-registry/pontoon/meta"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// referrerRows is the number of rows read at a time. It is small because each row may have 64 KiB of annotations.
-const referrerRows = 64
+// referrerRows and referrerBytes limit the rows that are read at a time. Each row may have 64 KiB of annotations.
+const referrerRows, referrerBytes = 64, 32 << 10
 
 // maxIndex limits the size of a referrers response, like that of any manifest.
 const maxIndex = meta.MaxManifest
@@ -36,6 +37,8 @@ type referrerList struct {
 	size     int
 	// full is true if further pages follow.
 	full bool
+	// rowsCost is the memory that is reserved for one batch of rows.
+	rowsCost int
 }
 
 // listReferrers handles the referrers API (end-12). It never responds with 404, which clients take to mean that the API
@@ -81,7 +84,11 @@ type referrer struct {
 // gatherBySubject fills the page with the manifests that have the subject.
 func (l *referrerList) gatherBySubject() error {
 	for {
-		rows, more, err := l.page()
+		var more bool
+		rows, err := l.readRows(func() (rows []referrer, err error) {
+			rows, more, err = l.page()
+			return rows, err
+		})
 		if err != nil {
 			return err
 		}
@@ -90,12 +97,8 @@ func (l *referrerList) gatherBySubject() error {
 				more = false // the filter is empty, and rows without a type sort first
 				break
 			}
-			item, err := l.describe(row)
-			if err != nil {
+			if err := l.addRow(row); err != nil || l.full {
 				return err
-			}
-			if !l.add(item) {
-				return nil
 			}
 			l.at.after = meta.ReferrerCursor{ArtifactType: row.ArtifactType, Digest: row.Digest}
 		}
@@ -106,9 +109,29 @@ func (l *referrerList) gatherBySubject() error {
 	}
 }
 
+// readRows calls read, and reserves the memory of its rows. It drops large rows while it waits, and then reads them again.
+func (l *referrerList) readRows(read func() ([]referrer, error)) ([]referrer, error) {
+	rows, err := read()
+	if err != nil {
+		return nil, err
+	}
+	cost := 0
+	for _, row := range rows {
+		cost += annotationsCost(row.GetAnnotations())
+	}
+	if cost <= max(l.rowsCost, budget.Allowance) {
+		return rows, nil
+	}
+	if err := l.reserve(cost - l.rowsCost); err != nil {
+		return nil, err
+	}
+	l.rowsCost = cost
+	return read()
+}
+
 func (l *referrerList) page() (rows []referrer, more bool, err error) {
 	err = l.view(false, func(v *meta.View) error {
-		items, m, err := v.Referrers(l.name, l.subject, l.filter, l.at.after, referrerRows)
+		items, m, err := v.ReferrersWithin(l.name, l.subject, l.filter, l.at.after, referrerRows, referrerBytes)
 		more = m
 		for _, item := range items {
 			row := referrer{ReferrerItem: item}
@@ -131,6 +154,19 @@ func bodyLocation(v *meta.View, d meta.Digest) (*metav1.Blob, error) {
 	return b, err
 }
 
+// addRow is like add for a stored referrer. It releases the memory for parsing the manifest.
+func (l *referrerList) addRow(row referrer) error {
+	before := l.memory.Size()
+	item, err := l.describe(row)
+	if err != nil {
+		return err
+	}
+	parsing := l.memory.Size() - before
+	err = l.add(item)
+	l.memory.Resize(l.memory.Size() - parsing)
+	return err
+}
+
 // describe returns a referrer's descriptor. It reads the annotations of a large manifest from the store.
 func (l *referrerList) describe(row referrer) (json.RawMessage, error) {
 	annotations := row.GetAnnotations()
@@ -141,6 +177,9 @@ func (l *referrerList) describe(row referrer) (json.RawMessage, error) {
 			// One lost manifest must not fail the list, so it is listed without annotations.
 			return descriptor(row.GetMediaType(), row.Digest, row.GetSize(), row.ArtifactType, nil)
 		case err != nil:
+			return nil, err
+		}
+		if err := l.reserveForParsing(body); err != nil {
 			return nil, err
 		}
 		facts, err := meta.ParseManifest(row.GetMediaType(), body)
@@ -165,15 +204,15 @@ func descriptor(
 	return json.Marshal(out)
 }
 
-// add appends an item, or returns false if the page is full. The first item always fits.
-func (l *referrerList) add(item json.RawMessage) bool {
+// add appends an item, or sets l.full if the page is full. The first item always fits.
+func (l *referrerList) add(item json.RawMessage) error {
 	if len(l.items) > 0 && l.size+len(item)+1 > maxIndex {
 		l.full = true
-		return false
+		return nil
 	}
 	l.items = append(l.items, item)
 	l.size += len(item) + 1
-	return true
+	return l.reserve(encodingCost * len(item))
 }
 
 func (l *referrerList) write() error {
@@ -188,6 +227,7 @@ func (l *referrerList) write() error {
 	if err != nil {
 		return err
 	}
+	l.items = nil // only the body stays reserved while it is sent
 	query := url.Values{}
 	if l.filtered {
 		l.w.Header().Set("OCI-Filters-Applied", "artifactType")
@@ -215,18 +255,19 @@ func (l *referrerList) gatherByTag() error {
 		return err
 	}
 	rest, _ := slices.BinarySearch(listed, l.at.after.Digest+"\x00")
-	for batch := range slices.Chunk(listed[rest:], referrerRows) {
-		rows, err := l.listedRows(batch)
+	for rest < len(listed) {
+		var read int
+		rows, err := l.readRows(func() (rows []referrer, err error) {
+			rows, read, err = l.listedRows(listed[rest:])
+			return rows, err
+		})
 		if err != nil {
 			return err
 		}
+		rest += read
 		for _, row := range rows {
-			item, err := l.describe(row)
-			if err != nil {
+			if err := l.addRow(row); err != nil || l.full {
 				return err
-			}
-			if !l.add(item) {
-				return nil
 			}
 			l.at.after.Digest = row.Digest
 		}
@@ -249,6 +290,9 @@ func (l *referrerList) fallbackIndex() ([]meta.Digest, error) {
 			return nil, notFoundAsUnavailable(err)
 		}
 	}
+	if err := l.reserveForParsing(info.body); err != nil {
+		return nil, err
+	}
 	facts, err := meta.ParseManifest(info.row.GetMediaType(), info.body)
 	if err != nil {
 		return nil, fmt.Errorf("read fallback index %s: %w", info.digest, err)
@@ -258,11 +302,14 @@ func (l *referrerList) fallbackIndex() ([]meta.Digest, error) {
 	return slices.Compact(children), nil
 }
 
-// listedRows looks up the listed manifests that belong on the page. It skips those that are missing, as in a sparse
-// index.
-func (l *referrerList) listedRows(listed []meta.Digest) (rows []referrer, err error) {
+// listedRows looks up one batch of the listed manifests, and returns those that belong on the page and the size of the batch. It
+// skips manifests that are missing, as in a sparse index.
+func (l *referrerList) listedRows(listed []meta.Digest) (rows []referrer, read int, err error) {
 	err = l.view(false, func(v *meta.View) error {
-		for _, d := range listed {
+		cost := 0
+		for read < min(len(listed), referrerRows) && cost < referrerBytes {
+			d := listed[read]
+			read++
 			m, err := v.Manifest(l.name, d)
 			if meta.KindOf(err) == metav1.Kind_KIND_UNKNOWN {
 				continue
@@ -282,8 +329,9 @@ func (l *referrerList) listedRows(listed []meta.Digest) (rows []referrer, err er
 				}
 			}
 			rows = append(rows, row)
+			cost += annotationsCost(row.GetAnnotations())
 		}
 		return nil
 	})
-	return rows, err
+	return rows, read, err
 }

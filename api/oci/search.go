@@ -38,6 +38,9 @@ func (c *call) searchRepositories() error {
 	if c.query.Get("n") == "" {
 		limit = min(limit, defaultSearchResults)
 	}
+	if err := c.reserve(limit * entryCost); err != nil {
+		return err
+	}
 	query, results := meta.Query{Search: c.query.Get("q")}, []searchResult{}
 	// A page ends after meta.MaxSearched names, so that no View stays open for long.
 	for more := true; more && len(results) < limit; more = query.Token != "" {

@@ -55,6 +55,9 @@ func (c *call) listHistory() error {
 	if err := p.parse(); err != nil {
 		return err
 	}
+	if err := c.reserve(p.n * entryCost); err != nil {
+		return err
+	}
 	err := c.view(false, func(v *meta.View) error {
 		if err := v.History().Kept(); err != nil {
 			return noSuchRoute(err)

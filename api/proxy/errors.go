@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/pontoon-registry/pontoon/api/internal/budget"
 	"github.com/pontoon-registry/pontoon/api/push"
 	"github.com/pontoon-registry/pontoon/blobs"
 	"github.com/pontoon-registry/pontoon/blobs/remote"
@@ -95,6 +96,9 @@ func quoteResponse(err error) string {
 func (f *fetcher) upstreamError(ctx context.Context, noun metav1.Noun, item string, err error) error {
 	if errors.Is(ctx.Err(), context.Canceled) {
 		return err
+	}
+	if errors.Is(err, budget.ErrExhausted) { // not a failure of the upstream
+		return budget.ErrExhausted
 	}
 	pattern := f.from.Proxy.GetRepositories()
 	switch {

@@ -20,6 +20,7 @@ import (
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/pontoon-registry/pontoon/api/internal/budget"
 	"github.com/pontoon-registry/pontoon/api/oci"
 	"github.com/pontoon-registry/pontoon/api/proxy"
 	"github.com/pontoon-registry/pontoon/blobs"
@@ -45,6 +46,8 @@ type testCluster struct {
 	store *blobstest.Faulty
 	up    *remotetest.Registry
 	nodes []*node
+	// memory is shared by all nodes.
+	memory budget.Budget
 	// login returns the proxy's upstream credentials. It may be nil.
 	login func(context.Context) (remote.Login, error)
 	// transit is each node's cache.Config.Transit, and saveBytes its push.Config.SaveBytes.
@@ -123,9 +126,9 @@ func (w *testCluster) start(id string, configured *metav1.Proxy) *node {
 	w.must(err)
 	client, err := remote.New(remote.Config{URL: remotetest.URL, Transport: w.up.Transport(), Login: w.login})
 	w.must(err)
-	c := oci.Config{Ledger: n, Store: w.store, StoreName: "main", Access: headerAccess{}, Delete: true, SaveBytes: w.saveBytes}
+	c := oci.Config{Ledger: n, Store: w.store, StoreName: "main", Access: headerAccess{}, Delete: true, SaveBytes: w.saveBytes, Memory: w.memory}
 	n.proxy, err = proxy.New(proxy.Config{
-		Ledger: n, Locks: n, Push: c.ForPush(), Cache: n.cache, Configured: configured,
+		Ledger: n, Locks: n, Push: c.ForPush(), Cache: n.cache, Configured: configured, Memory: w.memory,
 		Source:   func(string) (blobs.Source, error) { return w.store, nil },
 		Upstream: func(context.Context, string) (*remote.Client, error) { return client, nil },
 	})

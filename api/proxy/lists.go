@@ -68,7 +68,9 @@ var errTooManyTags = errors.New("too many tags")
 
 // listTags reads all pages of the upstream's tag list.
 func (f *fetcher) listTags(ctx context.Context) (tags []string, _ error) {
-	for tag, err := range f.client.Tags(ctx, f.from.Upstream) {
+	client, release := f.listClient(ctx)
+	defer release()
+	for tag, err := range client.Tags(ctx, f.from.Upstream) {
 		switch {
 		case err != nil:
 			return nil, err
@@ -101,7 +103,9 @@ func (p *Proxy) Referrers(ctx context.Context, from *meta.Proxied, subject meta.
 
 // listReferrers reads all pages of the upstream's list of referrers.
 func (f *fetcher) listReferrers(ctx context.Context, subject meta.Digest) ([]ocispec.Descriptor, error) {
-	all, err := f.client.Referrers(ctx, f.from.Upstream, godigest.Digest(subject.String()))
+	client, release := f.listClient(ctx)
+	defer release()
+	all, err := client.Referrers(ctx, f.from.Upstream, godigest.Digest(subject.String()))
 	all = slices.DeleteFunc(all, func(d ocispec.Descriptor) bool {
 		_, err := meta.ParseDigest(d.Digest.String())
 		return err != nil
@@ -158,6 +162,11 @@ func fetchList[T any](ctx context.Context, p *Proxy, js *jobs[[]T], from *meta.P
 	}
 	if err == nil || ctx.Err() != nil || isAbsentUpstream(err) || len(recorded.GetList()) == 0 {
 		return list, Doubt{}, err
+	}
+	memory := p.cfg.Memory.Listings.Reserve()
+	defer memory.Release()
+	if err := memory.Grow(ctx, recordedListCost*int64(len(recorded.GetList()))); err != nil {
+		return nil, Doubt{}, err
 	}
 	list, decodeErr := decodeList[T](recorded.GetList())
 	if decodeErr != nil {

@@ -171,7 +171,9 @@ func (f *fetcher) resolve(ctx context.Context, tag string) (meta.Digest, error) 
 
 // headManifest sends a HEAD request for a tag or digest.
 func (f *fetcher) headManifest(ctx context.Context, reference string) (ocispec.Descriptor, error) {
-	head, err := f.client.HeadManifest(ctx, f.from.Upstream, reference)
+	client, release := f.manifestClient(ctx)
+	defer release()
+	head, err := client.HeadManifest(ctx, f.from.Upstream, reference)
 	if strings.Contains(reference, ":") {
 		return head, f.upstreamError(ctx, metav1.Noun_NOUN_MANIFEST, "manifest "+reference, err)
 	}
@@ -315,7 +317,9 @@ func (p *Proxy) manifest(ctx context.Context, from *meta.Proxied, d meta.Digest)
 
 func (f *fetcher) fetchManifest(ctx context.Context, d meta.Digest) error {
 	item := "manifest " + d.String()
-	got, err := f.getManifest(ctx, d)
+	client, release := f.manifestClient(ctx)
+	defer release()
+	got, err := f.getManifest(ctx, client, d)
 	if err := f.upstreamError(ctx, metav1.Noun_NOUN_MANIFEST, item, err); err != nil {
 		return err
 	}
@@ -329,15 +333,15 @@ func (f *fetcher) fetchManifest(ctx context.Context, d meta.Digest) error {
 
 // getManifest requests a manifest by digest. Some upstreams serve manifests only by tag. The client handles that if it has
 // resolved the tag itself, but the HEAD request may have reached another node.
-func (f *fetcher) getManifest(ctx context.Context, d meta.Digest) (remote.Manifest, error) {
-	got, err := f.client.GetManifest(ctx, f.from.Upstream, d.String())
+func (f *fetcher) getManifest(ctx context.Context, client *remote.Client, d meta.Digest) (remote.Manifest, error) {
+	got, err := client.GetManifest(ctx, f.from.Upstream, d.String())
 	if status := responseOf(err).Status; status != http.StatusNotFound && status != http.StatusInternalServerError {
 		return got, err
 	}
 	tags, _, _ := f.describedTags(ctx, d) // without tags, the upstream's error stands
 	for tag := range tags {
-		if head, headErr := f.client.HeadManifest(ctx, f.from.Upstream, tag); headErr == nil && head.Digest.String() == d.String() {
-			return f.client.GetManifest(ctx, f.from.Upstream, d.String())
+		if head, headErr := client.HeadManifest(ctx, f.from.Upstream, tag); headErr == nil && head.Digest.String() == d.String() {
+			return client.GetManifest(ctx, f.from.Upstream, d.String())
 		}
 	}
 	return got, err

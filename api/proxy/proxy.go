@@ -10,6 +10,7 @@ import (
 
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 
+	"github.com/pontoon-registry/pontoon/api/internal/budget"
 	"github.com/pontoon-registry/pontoon/api/push"
 	"github.com/pontoon-registry/pontoon/blobs"
 	"github.com/pontoon-registry/pontoon/blobs/cache"
@@ -24,7 +25,7 @@ type Locks interface {
 	Lock(ctx context.Context, name string, ttl time.Duration) (held context.Context, token uint64, release func() error, err error)
 }
 
-// Config configures a Proxy. All fields are required except Configured, ReadOnly and Log.
+// Config configures a Proxy. All fields are required except Configured, ReadOnly, Memory and Log.
 type Config struct {
 	Ledger meta.Ledger
 	Locks  Locks
@@ -41,6 +42,8 @@ type Config struct {
 	Configured *metav1.Proxy
 	// ReadOnly, if not nil, is the reason why this node fetches nothing.
 	ReadOnly error
+	// Memory is the node's memory budget for requests. By default there is no limit.
+	Memory budget.Budget
 	// Log receives upstream failures and recoveries. By default they are discarded.
 	Log *slog.Logger
 }

@@ -21,6 +21,8 @@ type Limits struct {
 	share cluster.Share
 	// windows is the budget for HTTP/2 flow control windows, in bytes. Zero selects the default.
 	windows int64
+	// requests is the memory budget for requests, in bytes. Zero selects the default.
+	requests int64
 	// belowMinimum describes a limit that is below the minimum for a node, or is nil.
 	belowMinimum error
 	// fewFiles is non-nil if there are too few file descriptors for http.maxconnections.
@@ -33,7 +35,10 @@ type Limits struct {
 // shutdown.
 func (c Config) Fit(g Given, getenv func(string) string, log *slog.Logger) (fitted *Config, release func(), err error) {
 	b := newBudget(g, &c)
-	c.Limits = Limits{Given: g, share: b.node, windows: b.windows, belowMinimum: checkMinimums(g, &c), fewFiles: checkFileLimit(g, &c)}
+	c.Limits = Limits{
+		Given: g, share: b.node, windows: b.windows, requests: b.requests,
+		belowMinimum: checkMinimums(g, &c), fewFiles: checkFileLimit(g, &c),
+	}
 	if limitErr := c.Limits.belowMinimum; limitErr != nil {
 		if err := cluster.HasState(c.Cluster.DataDir); err == nil {
 			return nil, nil, fmt.Errorf("start a new node: %w", limitErr)
@@ -66,6 +71,11 @@ func (c Config) Fit(g Given, getenv func(string) string, log *slog.Logger) (fitt
 	}
 	c.Regions = c.fitRegions(b)
 	return &c, b.tuneCollector(getenv), nil
+}
+
+// NewMemoryBudget returns the memory budget for the requests of a node.
+func (l Limits) NewMemoryBudget() api.MemoryBudget {
+	return api.NewMemoryBudget(cmp.Or(l.requests, maxRequests))
 }
 
 // Check returns an advisory health check that fails if a resource limit is below the minimum or too low for the

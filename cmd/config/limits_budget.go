@@ -17,6 +17,8 @@ type budget struct {
 	regions, regionCalls, regionMemory int64
 	// windows limits the data that HTTP/2 clients can send before handlers read it, in bytes.
 	windows int64
+	// requests limits the memory of manifests, listings and admin calls beyond clientMemory, in bytes.
+	requests int64
 	// heap is Go's soft memory limit. ballast is the part of it that is allocated but never touched.
 	heap, ballast int64
 }
@@ -56,6 +58,10 @@ const (
 
 // maxWindows is the budget for HTTP/2 flow control windows if memory is sufficient, in bytes.
 const maxWindows = 128 << 20
+
+// maxRequests is the budget for manifests, listings and admin calls if memory is sufficient, in bytes. It does not raise the heap
+// limit, which uploads would then fill with garbage.
+const maxRequests = 120 << 20
 
 const (
 	// stateCache and stateBuffer are the default sizes of the state's cache and write buffer, used if memory is
@@ -111,7 +117,7 @@ func (b *budget) divideFiles(files int64, c *Config) {
 // heap growth between collections. With enough memory, the configured values apply.
 func (b *budget) divideMemory(memory int64, c *Config) {
 	fullHeap := b.uploads + b.copies + b.regions*b.regionMemory + baseMemory + ballast
-	b.heap, b.ballast, b.windows = fullHeap, ballast, maxWindows
+	b.heap, b.ballast, b.windows, b.requests = fullHeap, ballast, maxWindows, maxRequests
 	if c.Storage.IsBucket() { // only uploads to a bucket fill the heap up to its limit
 		b.heap -= programMemory
 	}
@@ -120,11 +126,12 @@ func (b *budget) divideMemory(memory int64, c *Config) {
 	}
 	usable := memory / 100 * 85
 	b.windows = min(maxWindows, usable/8)
+	b.requests = min(maxRequests, usable/8)
 	if usable < fullHeap {
 		b.copies = min(b.copies, max(usable/16, 8<<20))
 		b.regionMemory = min(b.regionMemory, max(usable/4/max(b.regions, 1), minBucketMemory))
 	}
-	left := usable - baseMemory - b.copies - b.regions*b.regionMemory
+	left := usable - baseMemory - b.requests - b.copies - b.regions*b.regionMemory
 	if c.Storage.IsBucket() {
 		if usable < fullHeap {
 			b.uploads = min(b.uploads, max(usable/4, 8<<20))

@@ -34,7 +34,7 @@ func TestBudgetFitsResourceLimits(t *testing.T) {
 				if c.Storage.Driver == "s3" {
 					parts += p.uploads
 				}
-				if real := p.heap - p.ballast; real > memory*85/100 || parts > real*3/4 || p.windows > memory/8 || p.clients < minClients || parts+p.clients*stalledPull > memory*85/100 {
+				if real := p.heap - p.ballast; real > memory*85/100 || parts > real*3/4 || p.windows > memory/8 || p.clients < minClients || parts+p.requests+p.clients*stalledPull > memory*85/100 {
 					t.Errorf("%s: of %d MiB %+v takes %d MiB, and the parts of it %d", name, memory>>20, p, real>>20, parts>>20)
 				}
 			}

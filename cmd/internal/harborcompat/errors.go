@@ -43,6 +43,7 @@ func (c *call) writeError(w http.ResponseWriter, err error) {
 	case errors.As(err, &challenge):
 		c.header["Www-Authenticate"] = challenge.Challenge()
 	case errors.As(err, &throttled):
+		status, code = http.StatusTooManyRequests, "TOO_MANY_REQUEST"
 		c.header.Set("Retry-After", throttled.RetryAfter())
 	case status == http.StatusServiceUnavailable:
 		c.header.Set("Retry-After", "1")

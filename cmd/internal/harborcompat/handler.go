@@ -43,6 +43,8 @@ type Config struct {
 	// Store opens manifests that are too large for the metadata store. If it is nil, their sizes exclude their layers.
 	Store anatomy.Open
 	Log   *slog.Logger
+	// Memory is the node's memory budget for requests. By default there is no limit.
+	Memory api.MemoryBudget
 }
 
 // Handler is the http.Handler for the paths below auth.HarborAPIPath. It is safe for concurrent use.
@@ -69,6 +71,7 @@ type call struct {
 	// header and body are the response. They are sent after the View is closed, so that a slow client holds no View.
 	header http.Header
 	body   []byte
+	memory api.MemoryReservation
 
 	view   *meta.View
 	rights policy.Rights
@@ -82,7 +85,8 @@ type call struct {
 
 // ServeHTTP handles one request.
 func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	c := &call{Handler: h, r: r, header: w.Header()}
+	c := &call{Handler: h, r: r, header: w.Header(), memory: h.cfg.Memory.Listings.Reserve()}
+	defer c.memory.Release()
 	c.header.Set("Content-Type", "application/json")
 	c.header.Set("Cache-Control", "no-store")
 	c.header.Set("X-Content-Type-Options", "nosniff")
@@ -90,7 +94,8 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		c.writeError(w, err)
 		return
 	}
-	w.Write(c.body)
+	c.reader = nil                  // only the body is reserved
+	_, _ = c.memory.Send(w, c.body) // the client may have disconnected
 }
 
 func (c *call) serve(ctx context.Context) (err error) {
@@ -150,7 +155,7 @@ func (c *call) read(ctx context.Context) error {
 	case <-ctx.Done():
 		return ctx.Err()
 	}
-	return c.cfg.Ledger.View(ctx, meta.Read{}, func(v *meta.View) (err error) {
+	err := c.cfg.Ledger.View(ctx, meta.Read{}, func(v *meta.View) (err error) {
 		if err := v.Access().Judge(c.identity, c.required); err != nil {
 			return err
 		}
@@ -161,6 +166,10 @@ func (c *call) read(ctx context.Context) error {
 		c.setView(v)
 		return c.route.handle(c)
 	})
+	if err != nil {
+		return err
+	}
+	return c.memory.Grow(ctx, int64(len(c.body))) // until then, maxReaders limits the memory
 }
 
 func respond[T any](c *call, value T) (err error) {

@@ -40,6 +40,7 @@ func (r *registry) newAdminAPI(mounts map[string]http.Handler) (http.Handler, er
 		Notifier:       r.notifier,
 		Fetcher:        r.proxy,
 		Images:         r.proxy,
+		Memory:         r.ociConfig.Memory,
 	}
 	c.Remotes, c.Store = r.remotes, r.imageConfigOpener()
 	c.Denials, c.Fingerprint = r.denials, r.trust.Fingerprint

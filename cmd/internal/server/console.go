@@ -13,7 +13,7 @@ func (r *registry) openConsole(adminAPI http.Handler, mounts map[string]http.Han
 		return nil
 	}
 	pages, err := console.New(console.Config{
-		Operators: adminAPI, Logins: r.auth, Log: r.log,
+		Operators: adminAPI, Logins: r.auth, Memory: r.ociConfig.Memory, Log: r.log,
 		OnPanic: func(req *http.Request, cause any) { r.server.Panicked(req, cause) }, // a closure, because r.server is set later
 	})
 	if err != nil {

@@ -16,8 +16,9 @@ func (r *registry) configureOCI(context.Context) error {
 	c := r.cfg.ForOCI(r.metrics, r.log)
 	c.Ledger, c.StoreName = r.ledger, r.store.name
 	c.Access, c.Limit, c.UploadKeys = r.auth, r.auth.Limiter(), r.trust.TokenKeys
+	c.Memory = r.cfg.Limits.NewMemoryBudget()
 	r.ociConfig = c
-	return nil
+	return r.metrics.WatchMemoryBudget(c.Memory)
 }
 
 // openLayers gives the registry API of a member its stores, the layer cache, the pull-through proxy and the agents.

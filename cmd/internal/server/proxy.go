@@ -17,7 +17,7 @@ import (
 func (r *registry) openProxy(ociConfig *oci.Config) (err error) {
 	c := proxy.Config{
 		Ledger: ociConfig.Ledger, Locks: r.node, Push: ociConfig.ForPush(), Cache: r.cache,
-		Configured: r.cfg.ForProxy(), ReadOnly: ociConfig.ReadOnly, Log: r.log,
+		Configured: r.cfg.ForProxy(), ReadOnly: ociConfig.ReadOnly, Memory: ociConfig.Memory, Log: r.log,
 	}
 	c.Source = func(name string) (blobs.Source, error) {
 		if name == ociConfig.StoreName {
