@@ -18,6 +18,8 @@ import (
 // snapshotSelection holds the argument SRC and the flags --to and --cluster, which select a state in a backup.
 type snapshotSelection struct {
 	src, to, cluster string
+	// unattended is true in a start script, where nobody can choose among several clusters.
+	unattended bool
 }
 
 // openedSnapshot is an open snapshot, and the point in time up to which its log is replayed.
@@ -43,7 +45,7 @@ func (a *app) openSnapshot(ctx context.Context, c *config.Config, selection snap
 		return nil, withSnapshotExitCode(err)
 	}
 	source.decryptWith(a.warnOfPlain(keys))
-	snap, err := source.open(ctx, selection.cluster, target)
+	snap, err := source.open(ctx, selection, target)
 	if backup.IsLost(err) {
 		err = withReplicaAdvice(c, selection.src, err)
 	}

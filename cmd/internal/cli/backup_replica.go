@@ -98,6 +98,23 @@ func (s *snapshotSource) currentCluster(ctx context.Context, m replica.Marker) s
 	return current[0]
 }
 
+// lastActiveCluster returns the cluster with the most recent backup if it owns the store, and otherwise "". An unattended restore
+// also accepts a cluster that has not taken ownership yet, unless it may be a drill.
+func (s *snapshotSource) lastActiveCluster(ctx context.Context, unattended bool) string {
+	id, concurrent, err := backup.LastActive(ctx, s.archive)
+	if err != nil {
+		return "" // Opening the snapshot reports the error, or asks for --cluster.
+	}
+	if unattended && !concurrent {
+		return id
+	}
+	holder, _, err := owner.MarkIn(s.objects, slog.New(slog.DiscardHandler)).Owner(ctx)
+	if err != nil || holder != id {
+		return ""
+	}
+	return id
+}
+
 // expectCopiedLog makes a missing end of the log an error, if the replica's marker says how far the log was copied.
 func expectCopiedLog(s *backup.Snapshot, m replica.Marker) {
 	if from := m.Source(); from.Cluster == s.Manifest().ClusterID && from.Incarnation == s.Manifest().Incarnation {

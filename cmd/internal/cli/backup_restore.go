@@ -60,7 +60,7 @@ func newBackupRestore(a *app) *cobra.Command {
 			if opts.revokeSecrets && opts.keepSecrets {
 				return usageErrorf(cmd, "got --revoke-secrets and --keep-secrets, expected one of them")
 			}
-			opts.src = args[0]
+			opts.src, opts.unattended = args[0], opts.ifEmpty
 			return a.restoreSnapshot(cmd.Context(), opts)
 		},
 	}

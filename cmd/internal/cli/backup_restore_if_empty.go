@@ -18,8 +18,14 @@ func reasonToSkipRestore(ctx context.Context, c *config.Config) (string, error) 
 		return found.Error(), nil
 	}
 	running, err := discoverCluster(ctx, c)
-	if running == "" || err != nil {
+	if err != nil {
 		return "", err
+	}
+	if running == "" {
+		if err := cluster.DiscardUnjoined(c.Cluster.DataDir); err != nil {
+			return "", &exitError{exitConflict, err}
+		}
+		return "", nil
 	}
 	if err := cluster.DiscardRestoration(c.Cluster.DataDir); err != nil {
 		return "", err

@@ -52,7 +52,8 @@ func splitArchivePath(p string) (root string, sel backup.Selector, cut bool) {
 }
 
 // open opens the snapshot from which the target can be reached. The caller must close it.
-func (s *snapshotSource) open(ctx context.Context, clusterID string, to backup.Target) (*backup.Snapshot, error) {
+func (s *snapshotSource) open(ctx context.Context, selection snapshotSelection, to backup.Target) (*backup.Snapshot, error) {
+	clusterID := selection.cluster
 	if s.directory != nil && s.file == "" {
 		newest, err := s.directory.Newest(clusterID)
 		if err != nil {
@@ -71,6 +72,9 @@ func (s *snapshotSource) open(ctx context.Context, clusterID string, to backup.T
 	marker := s.readReplicaMarker(ctx)
 	if sel.ClusterID == "" && sel.Name == "" {
 		sel.ClusterID = s.currentCluster(ctx, marker)
+	}
+	if sel.ClusterID == "" && sel.Name == "" {
+		sel.ClusterID = s.lastActiveCluster(ctx, selection.unattended)
 	}
 	snap, err := backup.OpenBucket(ctx, s.archive, sel)
 	if err == nil {
