@@ -28,7 +28,8 @@
 //     the whole state. The log exceeds LogBytes by the amount that is written during a compaction.
 //   - A corrupt row that no command reads is not detected, because nodes compare only what commands have written
 //     (META-9).
-//   - A copy of a data directory is not detected while all nodes that know a later state of it are unreachable.
+//   - A copy of a data directory is not detected while all nodes that know a later state of it are unreachable. Nodes
+//     store each other's starts, but forget the lengths of each other's logs when all of them stop.
 //   - There is no protection against a malicious peer that holds the cluster secret.
 //
 // DESIGN.md explains the mechanisms and their costs, and defines terms such as incarnation, witness, opened term and

@@ -244,6 +244,9 @@ func (m *membership) wasLeftBehind(ctx context.Context) bool {
 // Only a leader that confirms its leadership reports a removal: the caller may have joined under a newer leader, and a
 // reported removal is final.
 func (m *membership) checkRemoved(ctx context.Context, caller string) *clusterv1.MembershipResponse {
+	if m.roster.isOutdated() { // The caller may be a member in the newer state.
+		return &clusterv1.MembershipResponse{}
+	}
 	before, err := m.term.readIndex()
 	if err != nil || !m.roster.isRemoved(caller) || m.reader.catchUp(ctx, confirmTimeout, 0) != nil {
 		return &clusterv1.MembershipResponse{}

@@ -113,6 +113,14 @@ func (r *roster) version() uint32 {
 	return system.GetVersion()
 }
 
+// isOutdated reports whether the local state records that the cluster is paused, because its stores have a newer state.
+func (r *roster) isOutdated() bool {
+	v := r.state.View()
+	defer v.Close()
+	cause, _ := v.Outdated()
+	return cause != ""
+}
+
 // memberHealth queries whether members respond, have contact with the leader and keep up with the log.
 type memberHealth struct {
 	id        string

@@ -17,6 +17,9 @@ import (
 // ErrOtherCluster stops a node whose join addresses serve another cluster.
 var ErrOtherCluster = errors.New("the nodes in cluster.join serve another cluster")
 
+// errNewerThanCluster stops a node without rejecting its data directory.
+var errNewerThanCluster = errors.New("the running cluster is outdated, and this data directory may have newer data")
+
 const (
 	// restoreElectionPause is the pause between two rounds of chooseRestore, and restoreElectionTimeout limits all rounds.
 	restoreElectionPause   = 100 * time.Millisecond
@@ -56,7 +59,7 @@ func (c *peerCheck) self() localNode {
 	return self
 }
 
-// checkAtStart asks the join addresses and the last known members, and records the start unless one of them objects. It runs
+// checkAtStart asks the join addresses and the last known members, and records the start unless a report forbids it. It runs
 // before Raft starts, because an outdated copy could vote twice or for a leader that lacks acknowledged entries.
 func (c *peerCheck) checkAtStart(ctx context.Context) error {
 	var joined, members, twins []peerReport
@@ -123,7 +126,7 @@ func (c *peerCheck) watch(ctx context.Context) error {
 	}
 }
 
-// checkReceived checks a report from any node in the gossip pool. Another cluster counts only if it is at a join address.
+// checkReceived checks a report from any node in the gossip pool. Another cluster is ignored unless it is at a join address.
 func (c *peerCheck) checkReceived(ctx context.Context, report peerReport) error {
 	if err := c.checkDirectory([]peerReport{report}); err != nil {
 		return err
@@ -144,7 +147,15 @@ func (c *peerCheck) checkReceived(ctx context.Context, report peerReport) error 
 func (c *peerCheck) checkDirectory(reports []peerReport) error {
 	self := c.self()
 	for _, p := range reports {
+		if self.mayBeNewerThan(p) {
+			if self.Confirmed {
+				continue
+			}
+			return fmt.Errorf("%w: stop the node at %s and all other nodes that were started from old copies, and then start this node",
+				errNewerThanCluster, p.Address)
+		}
 		if how := self.rejection(p); how != "" {
+			c.reporter.rejected.Store(true)
 			return errors.Join(c.membership.recordDeparture(how), c.dir.checkUsable())
 		}
 		c.reporter.recordProgress(p)
@@ -182,8 +193,15 @@ func (c *peerCheck) electRestore(ctx context.Context, joined []peerReport) error
 // over when the other cluster restarts.
 func (c *peerCheck) checkCluster(ctx context.Context, joined []peerReport) error {
 	self := c.self()
-	rival, found := self.prevailingRival(joined, c.storeOwner(ctx, self, joined))
-	if found {
+	owner, err := c.storeOwner(ctx, self, joined)
+	if err != nil {
+		c.log.Warn("failed to read which of two clusters owns the store", "error", err)
+		if self.oldestServing(joined).Confirmed {
+			return nil // Both clusters could yield if only one of them knows the owner. The next report repeats the check.
+		}
+	}
+	if rival, found := self.prevailingRival(joined, owner); found {
+		c.reporter.rejected.Store(true)
 		_, err := c.dir.updateIdentity(func(i *identity) bool { i.YieldedTo = rival.ClusterID; return true })
 		return errors.Join(yieldedError(self.ClusterID, rival.ClusterID), err)
 	}
@@ -195,18 +213,15 @@ func (c *peerCheck) checkCluster(ctx context.Context, joined []peerReport) error
 	return nil
 }
 
-// storeOwner returns the cluster that owns the store, if the reports name a second cluster and the marker is readable.
-func (c *peerCheck) storeOwner(ctx context.Context, self localNode, joined []peerReport) string {
+// storeOwner returns the cluster that owns the store, if the reports name a second cluster.
+func (c *peerCheck) storeOwner(ctx context.Context, self localNode, joined []peerReport) (string, error) {
 	if c.cfg.Mark == nil || !slices.ContainsFunc(joined, self.isOfOtherCluster) {
-		return ""
+		return "", nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, rpcTimeout)
 	defer cancel()
 	owner, _, err := c.cfg.Mark.Owner(ctx)
-	if err != nil {
-		c.log.Warn("failed to read which of two clusters owns the store", "error", err)
-	}
-	return owner
+	return owner, err
 }
 
 func yieldedError(own, other string) error {
@@ -257,7 +272,13 @@ func (c *peerCheck) askTwin(ctx context.Context, at string) []peerReport {
 	if reports := c.ask(ctx, []string{gossipAddress}); len(reports) > 0 {
 		return reports
 	}
-	return []peerReport{described}
+	// A twin that could send a report may have withheld it because it is stopping. It prevents a start only if it has a leader.
+	sendsReports := bootNumber(described.Boot) != 0
+	starting := c.reporter.report().Started == 0
+	if !sendsReports || (starting && described.Serving) {
+		return []peerReport{described}
+	}
+	return nil
 }
 
 // describe derives a report from the Describe RPC, for a node that has no gossip or whose release sends no reports. The report is

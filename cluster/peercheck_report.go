@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -21,6 +22,8 @@ type peerReport struct {
 	Life        string `json:"life,omitempty"`
 	// Provisional is identity.Provisional.
 	Provisional bool `json:"provisional,omitempty"`
+	// Outdated is true while the cluster is paused, because its stores have a newer state.
+	Outdated bool `json:"outdated,omitempty"`
 
 	// Started is when the process passed its check at startup, in Unix nanoseconds. It is 0 during that check.
 	Started int64 `json:"started,omitempty"`
@@ -59,6 +62,8 @@ type reporter struct {
 	// initial describes the log before Raft has started.
 	initial  logSummary
 	received chan peerReport
+	// rejected is set when the node stops because of a report. Its own reports must not stop another node afterwards.
+	rejected atomic.Bool
 
 	mu      sync.Mutex // guards the fields below
 	started int64
@@ -82,6 +87,7 @@ func (r *reporter) report() peerReport {
 	report := peerReport{
 		ID: r.id, Boot: r.boot, Address: r.address, ClusterID: ident.ClusterID, Incarnation: ident.Incarnation, Life: system.GetLife(),
 		Provisional: ident.Provisional, Applied: r.applied(), ConfigIndex: configIndex, Members: map[string]memberProgress{},
+		Outdated: r.roster.isOutdated(),
 	}
 	if system != nil && memberIncarnation(system) < ident.Incarnation {
 		report.Life = r.boot // A recovery is not applied yet, and its life differs from that of any other recovery.
@@ -108,7 +114,7 @@ func (r *reporter) report() peerReport {
 	return report
 }
 
-// currentLog describes the log without reading the disk. Raft does not tell the index of its latest configuration, so that index
+// currentLog describes the log without reading the disk. Raft does not expose the index of its latest configuration, so that index
 // is 0 until the configuration is applied.
 func (r *reporter) currentLog(committed raft.Configuration, committedIndex uint64) logSummary {
 	running := r.raft.current()
@@ -149,6 +155,9 @@ func (r *reporter) recordProgress(from peerReport) {
 
 // encode implements gossip.Config.Report.
 func (r *reporter) encode() []byte {
+	if r.rejected.Load() {
+		return []byte("{}")
+	}
 	encoded, _ := json.Marshal(r.report()) // Strings and numbers always encode.
 	return encoded
 }
@@ -156,7 +165,7 @@ func (r *reporter) encode() []byte {
 // receive implements gossip.Config.Receive.
 func (r *reporter) receive(encoded []byte) {
 	var report peerReport
-	if json.Unmarshal(encoded, &report) != nil || report.Boot == r.boot {
+	if json.Unmarshal(encoded, &report) != nil || report.ID == "" || report.Boot == r.boot {
 		return
 	}
 	select {

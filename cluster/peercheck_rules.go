@@ -30,6 +30,20 @@ func (n localNode) rejection(peer peerReport) string {
 	return ""
 }
 
+// mayBeNewerThan reports whether a peer may belong to a quorum of old copies, which has continued without entries that this node
+// has. Its report then proves nothing about this node, and its leader would overwrite those entries.
+func (n localNode) mayBeNewerThan(peer peerReport) bool {
+	if n.Outdated || !n.sharesHistory(peer) || peer.lacksConfigurationOf(n.peerReport) {
+		return false
+	}
+	how := n.rejection(peer)
+	if how == departedRemoved && peer.ConfigIndex <= n.Applied { // This node has applied another entry at that index.
+		return true
+	}
+	ahead := peer.Serving && n.Applied > peer.LastIndex && n.Life == peer.Life
+	return peer.Outdated && (how != "" || ahead)
+}
+
 // evidenceOfCopy says how a peer's report shows that this data directory is not the node's current one. It returns "" otherwise.
 func (n localNode) evidenceOfCopy(peer peerReport) string {
 	known := peer.Members[n.ID]
@@ -38,7 +52,7 @@ func (n localNode) evidenceOfCopy(peer peerReport) string {
 		return "knows a later list of members"
 	case peer.ID == n.ID && peer.outranksTwin(n.peerReport):
 		return "has the same ID"
-	case peer.ID == n.ID, n.Confirmed: // A node that has had a quorum has every acknowledged entry.
+	case peer.ID == n.ID, n.Confirmed: // A node that has had a quorum has caught up with it.
 		return ""
 	case n.ClusterID != "" && !n.sharesHistory(peer):
 		return ""
@@ -63,19 +77,20 @@ func (r peerReport) sharesHistory(other peerReport) bool {
 // lacksConfigurationOf reports whether r is a sole voter that lacks a configuration which the other node has applied. The real
 // sole voter would have written that configuration or an earlier one.
 func (r peerReport) lacksConfigurationOf(other peerReport) bool {
-	// A recovered copy must not stop a running original, so a later incarnation counts only at startup.
+	// A recovered copy must not stop a running original, so a later incarnation applies only at startup.
 	recovered := r.ClusterID == other.ClusterID && other.Incarnation > r.Incarnation && r.Started == 0
 	return r.SoleIndex != 0 && other.ConfigIndex > r.SoleIndex && (r.sharesHistory(other) || recovered)
 }
 
-// outranksTwin reports whether r continues in place of a process with the same node ID. The rank of a process never falls, so
-// delayed reports cannot stop both.
+// outranksTwin reports whether r continues in place of a process with the same node ID.
 func (r peerReport) outranksTwin(twin peerReport) bool {
 	switch {
 	case r.lacksConfigurationOf(twin):
 		return false
 	case r.Confirmed != twin.Confirmed:
 		return r.Confirmed
+	case r.Confirmed && r.Outdated != twin.Outdated:
+		return twin.Outdated
 	case !r.Confirmed && r.LastIndex != twin.LastIndex:
 		return r.LastIndex > twin.LastIndex
 	}
@@ -94,7 +109,7 @@ func (r peerReport) isOfOtherCluster(other peerReport) bool {
 	return r.ClusterID != "" && other.ClusterID != "" && r.ClusterID != other.ClusterID
 }
 
-// oldestServing returns the longest running node of this node's cluster that has a quorum. This node also counts if it has lost
+// oldestServing returns the longest running node of this node's cluster that has a quorum. This node is included even if it has lost
 // its quorum, so that a short outage does not hand the registry to another cluster. The result is zero if there is no such node.
 func (n localNode) oldestServing(peers []peerReport) peerReport {
 	var oldest peerReport
@@ -109,21 +124,29 @@ func (n localNode) oldestServing(peers []peerReport) peerReport {
 	return oldest
 }
 
-// prevailingRival returns a node of another cluster to which this node must yield. The cluster that was serving first prevails,
-// unless the later of the two incarnations owns the store, which takes an operator's command.
+// prevailingRival returns a node of another cluster to which this node must yield.
 func (n localNode) prevailingRival(peers []peerReport, storeOwner string) (peerReport, bool) {
 	ours := n.oldestServing(peers)
 	for _, p := range peers {
-		if !p.Serving || !n.isOfOtherCluster(p) {
-			continue
-		}
-		replacedByUs := storeOwner == n.ClusterID && n.Incarnation > p.Incarnation
-		replacesUs := storeOwner == p.ClusterID && p.Incarnation > n.Incarnation
-		if replacesUs || (p.startedBefore(ours) && !replacedByUs) {
+		if p.Serving && n.isOfOtherCluster(p) && n.yieldsTo(p, ours, storeOwner) {
 			return p, true
 		}
 	}
 	return peerReport{}, false
+}
+
+// yieldsTo decides between this node's cluster and that of a serving rival. ours is the result of oldestServing.
+func (n localNode) yieldsTo(rival, ours peerReport, storeOwner string) bool {
+	switch {
+	case n.Outdated != rival.Outdated:
+		return n.Outdated
+	case storeOwner == rival.ClusterID:
+		return true
+	case storeOwner == n.ClusterID:
+		// An owner that was down does not displace the cluster that was restored meanwhile, which may have accepted pushes.
+		return !ours.Confirmed && rival.Incarnation > n.Incarnation
+	}
+	return rival.startedBefore(ours)
 }
 
 // restoreChoice is what a node does with a provisional restore.

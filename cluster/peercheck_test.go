@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/pontoon-registry/pontoon/cluster/disk"
+	"github.com/pontoon-registry/pontoon/meta"
 )
 
 func TestRejectedCopyStaysRejectedWhileMembersRestart(t *testing.T) {
@@ -130,6 +131,46 @@ func TestImageOfTheFirstNodeDoesNotAffectTheCluster(t *testing.T) {
 	})
 }
 
+func TestQuorumOfOldCopiesDoesNotRejectTheMembers(t *testing.T) {
+	withFleet(t, func(t testing.TB, f fleet) {
+		nodes := f.trio()
+		first, second := f.image(nodes[1]), f.image(nodes[2])
+		for i := range 50 {
+			pushTag(t, nodes[0], fmt.Sprintf("new%d", i))
+		}
+		f.halt(nodes...)
+		copies := []*testNode{f.start(3, first), f.start(2, second)}
+		mustWrite(t, copies[0], systemCommand(copies[0].id, meta.PauseOutdated("its backups are newer", 0)))
+		f.settle()
+		f.wantRejected(0, dataOf(nodes[0]), errNewerThanCluster, "stop the node at")
+		f.wantRejected(1, dataOf(nodes[1]), errNewerThanCluster, "stop the node at")
+		f.halt(copies...)
+		f.wantOneRegistry("new49", f.start(0, dataOf(nodes[0])), f.start(1, dataOf(nodes[1])))
+	})
+}
+
+func TestGrownImageOfTheFirstNodeDoesNotRemoveTheMembers(t *testing.T) {
+	withFleet(t, func(t testing.TB, f fleet) {
+		first := f.start(0, t.TempDir(), withoutJoin)
+		pushTag(t, first, "old")
+		image := f.image(first)
+		nodes := f.growFrom(first)
+		for i := range 100 {
+			pushTag(t, nodes[1], fmt.Sprintf("new%d", i))
+		}
+		f.halt(nodes...)
+		fork := f.start(0, image)
+		for i := range 40 {
+			pushTag(t, fork, fmt.Sprintf("fork%d", i))
+		}
+		forked := []*testNode{fork, f.start(3, t.TempDir())}
+		awaitVoters(t, forked)
+		f.wantRejected(1, dataOf(nodes[1]), errNewerThanCluster, "stop the node at")
+		f.halt(forked...)
+		f.wantOneRegistry("new99", f.start(1, dataOf(nodes[1])), f.start(2, dataOf(nodes[2])))
+	})
+}
+
 func TestSoleVoterFollowsNoLeader(t *testing.T) {
 	withFleet(t, func(t testing.TB, f fleet) {
 		sole := f.start(0, t.TempDir(), withoutJoin, func(c *Config) { c.Voters = 1 })
@@ -230,6 +271,11 @@ func TestOneClusterRemainsAfterAPartition(t *testing.T) {
 				f.isolate(2)
 				restored := f.start(2, f.restore(exportState(t, nodes[0]), true))
 				f.wantOneRegistry("old", restored)
+				for i, n := range nodes[:2] { // The restored node becomes the longest running one.
+					f.halt(n)
+					nodes[i] = f.start(i, dataOf(n))
+				}
+				f.wantOneRegistry("old", nodes[:2]...)
 				winners, losers := nodes[:2], []*testNode{restored}
 				if tookOwnership {
 					f.mark.mu.Lock()

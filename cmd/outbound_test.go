@@ -17,6 +17,7 @@ import (
 var ownConnections = []string{
 	"blobs/outbound/",
 	"cluster/transport/",                                                                             // node-to-node connections have their own keep-alive
+	"cluster/gossip/ask.go",                                                                          // its connections last at most 2 s
 	"api/admin/socket.go", "cmd/internal/cli/client_connect.go", "cmd/internal/importer/registry.go", // the admin socket
 	"blobs/blobstest/", "chaos/", "cmd/demo/", "cmd/faults/", "cmd/released/", // tests and the demo, on loopback
 }
