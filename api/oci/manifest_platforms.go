@@ -1,7 +1,6 @@
 package oci
 
 import (
-	"encoding/json"
 	"slices"
 
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
@@ -49,7 +48,7 @@ func (m pushedManifest) requiredManifests() (digests []meta.Digest, err error) {
 		return nil, nil
 	}
 	var index ocispec.Index
-	if err := json.Unmarshal(m.Body, &index); err != nil {
+	if err := meta.UnmarshalManifest(m.Body, &index); err != nil {
 		return nil, invalid(metav1.Noun_NOUN_MANIFEST, "manifest: %v", err)
 	}
 	for _, entry := range index.Manifests {

@@ -3,7 +3,6 @@ package oci
 import (
 	"bytes"
 	"context"
-	"encoding/json"
 	"net/http"
 	"net/url"
 
@@ -55,7 +54,7 @@ func (h *Handler) PullImage(ctx context.Context, id policy.Identity, repository,
 		return Image{}, err
 	}
 	var body struct{ Manifests, Layers []ocispec.Descriptor }
-	if err := json.Unmarshal(res.Bytes(), &body); err != nil {
+	if err := meta.UnmarshalManifest(res.Bytes(), &body); err != nil {
 		return Image{}, invalid(metav1.Noun_NOUN_MANIFEST, "manifest: %v", err)
 	}
 	c.memory.Release() // fetching the layers can take minutes

@@ -2,7 +2,6 @@ package scan
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
@@ -30,7 +29,7 @@ func (p *pipeline) parseManifest(ctx context.Context, m image) (parsed parsedMan
 		p.Log.Warn("a manifest cannot be read for its scan", "repository", m.repository, "digest", m.digest.String(), "error", err)
 		return parsed, errors.New("the registry could not read its manifest")
 	}
-	if err := json.Unmarshal(body, &parsed); err != nil {
+	if err := meta.UnmarshalManifest(body, &parsed); err != nil {
 		return parsed, fmt.Errorf("read its manifest: %w", err)
 	}
 	return parsed, nil

@@ -2,7 +2,6 @@ package signature
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -119,7 +118,7 @@ func (r Reader) layers(
 		}
 	}
 	var m struct{ Layers []ocispec.Descriptor }
-	if err := json.Unmarshal(manifest.body, &m); err != nil {
+	if err := meta.UnmarshalManifest(manifest.body, &m); err != nil {
 		return nil, 0, invalidError{fmt.Errorf("its manifest cannot be read: %w", err)}
 	}
 	// Package json also accepts "Layers" and "Digest". Use only the layers that package meta parsed, because only those

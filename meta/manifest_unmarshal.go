@@ -1,0 +1,32 @@
+package meta
+
+import (
+	"encoding/json"
+	"fmt"
+)
+
+// maxListEntries is more than the number of valid descriptors that fit into a manifest.
+const maxListEntries = 1 << 16
+
+// UnmarshalManifest is json.Unmarshal with a limit on the number of descriptors. Package json also reads the key "Layers", which
+// ParseManifest ignores, so a valid manifest could otherwise decode to two million empty descriptors.
+func UnmarshalManifest[T any](body []byte, into *T) error {
+	var lists struct{ Layers, Manifests limitedList }
+	if err := json.Unmarshal(body, &lists); err != nil {
+		return err
+	}
+	return json.Unmarshal(body, into)
+}
+
+// limitedList checks the length of a JSON array without storing its entries.
+type limitedList struct{}
+
+// UnmarshalJSON implements json.Unmarshaler.
+func (*limitedList) UnmarshalJSON(array []byte) error {
+	var entries []struct{}
+	_ = json.Unmarshal(array, &entries) // entries of other types are counted too
+	if len(entries) > maxListEntries {
+		return fmt.Errorf("a list has %d descriptors, at most %d are accepted", len(entries), maxListEntries)
+	}
+	return nil
+}
