@@ -52,7 +52,6 @@ MISTAKES = -mistakes.seed=$(or $(SEED),0) -mistakes.pairs=$(PAIRS)
 
 TIMES  ?= 20
 KILLS  ?= 20
-CYCLES ?= 25
 
 # No target is a file.
 .PHONY: $(shell sed -n 's/^\([a-z][a-z0-9-]*\):.*/\1/p' $(firstword $(MAKEFILE_LIST)))
@@ -237,7 +236,7 @@ docker: e2e-tools build faults ## as root: push, pull and log in with Docker and
 containerd: e2e-tools build faults ## as root: test agents, pull-through caches and offline pulls with containerd, and Docker Content Trust
 	LONG=1 $(E2E) -timeout 1h -parallel 1 ./chaos/containerd
 
-e2e: e2e-tools build faults previous ## as root: run the long tests with every client, 1 GiB layers, KILLS (20) leaders and CYCLES (25) of membership changes
+e2e: e2e-tools build faults previous ## as root: run the long tests with every client, 1 GiB layers, KILLS (20) leaders and CYCLES (30) of membership changes
 	LONG=1 $(E2E) -timeout 3h -parallel 1 ./chaos/e2e -kills=$(KILLS)
 	LONG=1 $(E2E) -timeout 3h -parallel 1 ./chaos/soak/leader
 	@LONG=1 $(MAKE) docker containerd churn drill
@@ -253,8 +252,8 @@ chaos: install-test build faults previous ## inject faults under load for DURATI
 chaos-exhibits: install-test ## check that the tests detect each defect in chaos/exhibits (ONLY=regexp)
 	env -u PONTOON_TEST_BIN go run ./chaos/exhibits $(if $(ONLY),-only='$(ONLY)')
 
-churn: install-test build ## run CYCLES (25) of joins, leaves, kills, disk wipes and leadership transfers under load (SEED)
-	$(E2E) -timeout 2h ./chaos/soak/churn -cycles=$(CYCLES) $(if $(SEED),-seed=$(SEED))
+churn: install-test build ## add, remove, kill, copy and restore nodes under load, as operators and autoscalers do (SEED, CYCLES, STEPS=terminate,...)
+	$(E2E) -timeout 2h ./chaos/soak/churn -cycles=$(or $(CYCLES),0) -steps=$(STEPS) $(if $(SEED),-seed=$(SEED))
 
 drill: install-test build ## test restores, garbage collection, a failover to a standby site and an emptied bucket under load; includes make mistakes
 	LONG=1 $(E2E) -timeout 2h ./chaos/soak/drill $(MISTAKES)

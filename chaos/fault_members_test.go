@@ -245,7 +245,7 @@ func clone(_ context.Context, a *testbed, rng *rand.Rand) (func(context.Context)
 	twin := a.cluster.NewNodeWithoutVolume(n.Name+"-clone", n.Slot)
 	twin.AssignAddrs()
 	n.Proc.Pause()
-	if err := waitStopped(n.Proc, 5*time.Second); err != nil {
+	if err := n.Proc.WaitStopped(5 * time.Second); err != nil {
 		return nil, "", err
 	}
 	if err := harness.RunCommand("cp", "-a", filepath.Join(a.cluster.DataDir, n.Name), filepath.Join(a.cluster.DataDir, twin.Name)); err != nil {

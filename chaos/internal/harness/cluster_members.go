@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"sync"
 	"time"
 )
 
@@ -148,8 +149,8 @@ func (d *Cluster) ExpectNoStalePeers() {
 	})
 }
 
-// Join starts a node with an empty disk in a free slot and waits until it is ready.
-func (d *Cluster) Join() *Node {
+// NewHost returns a node with addresses and a free slot. It does not run, and is not in Nodes.
+func (d *Cluster) NewHost() *Node {
 	d.T.Helper()
 	slot := 0
 	for slices.ContainsFunc(d.Nodes, func(n *Node) bool { return n.Slot == slot }) {
@@ -157,6 +158,13 @@ func (d *Cluster) Join() *Node {
 	}
 	n := d.newNode(slot)
 	n.AssignAddrs()
+	return n
+}
+
+// Join starts a node with an empty disk in a free slot and waits until it is ready.
+func (d *Cluster) Join() *Node {
+	d.T.Helper()
+	n := d.NewHost()
 	d.Nodes = append(d.Nodes, n)
 	d.Restart(n)
 	return n
@@ -169,9 +177,40 @@ func (d *Cluster) Leave(n *Node) {
 	if _, err := n.CLI("cluster", "leave", "--yes"); err != nil {
 		d.T.Error(err)
 	}
+	d.finishLeave(n)
+}
+
+// LeaveTogether runs "pontoon cluster leave" on the nodes at once. A node whose command fails must keep running.
+func (d *Cluster) LeaveTogether(nodes []*Node) {
+	d.T.Helper()
+	errs := make([]error, len(nodes))
+	var group sync.WaitGroup
+	for i, n := range nodes {
+		n.Proc.AllowExit()
+		group.Go(func() { _, errs[i] = n.CLI("cluster", "leave", "--yes") })
+	}
+	group.Wait()
+	for i, n := range nodes {
+		if errs[i] == nil {
+			d.finishLeave(n)
+		} else if n.Ready() != nil || !n.Proc.forbidExit() {
+			d.T.Fatalf("%s stopped serving although it did not leave: %v", n.Name, errs[i])
+		}
+	}
+}
+
+// finishLeave waits for the exit of a node that has left, and discards it.
+func (d *Cluster) finishLeave(n *Node) {
+	d.T.Helper()
 	if err := n.Proc.WaitExit(time.Minute); err != nil {
 		d.T.Errorf("%v; the end of its log:\n%s", n.Proc.RecordBadExit("left and ended with %v", err), Tail(filepath.Join(n.LogDir, n.Name+".log"), 10))
 	}
+	d.Discard(n)
+}
+
+// Discard wipes a node that has exited, and frees its slot. It does not change the cluster's membership.
+func (d *Cluster) Discard(n *Node) {
+	d.T.Helper()
 	d.Wipe(n)
 	d.Nodes = d.Others(n)
 	if d.DynamicBalancer != nil {

@@ -235,3 +235,40 @@ func (p *Process) isStopping() bool {
 		return strings.Contains(string(stat), ") T ")
 	})
 }
+
+// WaitStopped waits until all threads of a paused process have stopped. A thread in disk I/O stops only when that completes.
+func (p *Process) WaitStopped(within time.Duration) error {
+	for deadline := time.Now().Add(within); ; time.Sleep(time.Millisecond) {
+		select {
+		case <-p.Done:
+			return nil
+		default:
+		}
+		running, err := p.runningThread()
+		if err != nil || running == "" {
+			return err
+		}
+		if time.Now().After(deadline) {
+			return fmt.Errorf("%s was paused %v ago, but a thread still runs: %s", p.Name, within, running)
+		}
+	}
+}
+
+// runningThread returns the stat line of a thread that is not stopped, or "".
+func (p *Process) runningThread() (string, error) {
+	stats, err := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/stat", p.Cmd.Process.Pid))
+	if err != nil || len(stats) == 0 {
+		return "", fmt.Errorf("%s has no threads: %w", p.Name, err)
+	}
+	for _, file := range stats {
+		stat, err := os.ReadFile(file)
+		if err != nil {
+			continue // the thread has exited
+		}
+		// See proc(5): the state follows the name, which is in parentheses and may contain any character.
+		if s := string(stat); !strings.HasPrefix(s[strings.LastIndexByte(s, ')')+1:], " T") {
+			return s, nil
+		}
+	}
+	return "", nil
+}

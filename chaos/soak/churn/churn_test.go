@@ -1,11 +1,14 @@
 package churn
 
 import (
+	"cmp"
 	"context"
 	"flag"
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -15,60 +18,68 @@ import (
 )
 
 var (
-	cycles = flag.Int("cycles", 0, "number of membership changes; 0: 6, or 25 with LONG=1")
-	seed   = flag.Uint64("seed", 0, "seed of the changes; 0: 7 for six cycles, otherwise a random seed, which is printed")
+	cycles = flag.Int("cycles", 0, "number of steps; 0: each kind once, or twice with LONG=1")
+	seed   = flag.Uint64("seed", 0, "seed of the steps; 0: a random seed, which is printed")
+	only   = flag.String("steps", "", "comma-separated kinds of steps; empty: all")
 )
 
 const (
 	fewestNodes = 3
 	mostNodes   = 6
-	// fewCycles and fewSeed are the default, reproducible run: two joins, a wiped disk, a kill, a leave and a move.
-	fewCycles = 6
-	fewSeed   = 7
 )
 
-// TestClusterChurnsUnderLoad repeatedly changes the cluster while clients push and pull through HAProxy. Nodes join,
-// leave, are killed, lose their disks, change addresses and transfer leadership. A pull may fail only if its own
-// connection is cut, a failed push must succeed when retried, and failure tolerance must not drop without cause. In the
-// end, every node must have every image and no record of a departed node.
+// load returns the number of pushers, which is also that of pullers, and the pause between pushes. Each new node replays all pushes, so
+// the load determines how long a run takes.
+func load() (clients int, pause time.Duration) {
+	if harness.Long {
+		return 16, 250 * time.Millisecond
+	}
+	return 4, 500 * time.Millisecond
+}
+
+// step is a kind of change.
+type step struct {
+	run func(c *churn, victim *harness.Node)
+	// fewest and most limit the number of nodes before the step.
+	fewest, most int
+}
+
+var steps = map[string]step{
+	"join":             {(*churn).join, fewestNodes, mostNodes - 1},
+	"leave":            {(*churn).leave, fewestNodes + 1, mostNodes},
+	"kill":             {(*churn).kill, fewestNodes, mostNodes},
+	"wipe":             {(*churn).wipe, fewestNodes, mostNodes},
+	"move":             {(*churn).move, fewestNodes, mostNodes},
+	"transfer":         {(*churn).transfer, fewestNodes, mostNodes},
+	"leave-together":   {(*churn).leaveTogether, fewestNodes + 2, mostNodes},
+	"terminate":        {(*churn).terminate, fewestNodes + 2, mostNodes},
+	"image-running":    {(*churn).imageOfRunning, fewestNodes, mostNodes},
+	"image-restarted":  {(*churn).imageOfRestarted, fewestNodes, mostNodes},
+	"image-terminated": {(*churn).imageOfTerminated, fewestNodes, mostNodes},
+	"image-removed":    {(*churn).imageOfRemoved, fewestNodes + 1, mostNodes},
+	"image-first":      {(*churn).imageOfFirst, fewestNodes, mostNodes},
+	"start-script":     {(*churn).replaceWithStartScript, fewestNodes, mostNodes},
+	"lose-disks":       {(*churn).loseDisks, fewestNodes, mostNodes},
+}
+
+// TestClusterChurnsUnderLoad changes the cluster as operators and autoscalers do, while clients push and pull through HAProxy. A pull
+// may fail only if its own connection is cut, a failed push must succeed when retried, failure tolerance must not drop without cause,
+// and all ready hosts must serve one registry. In the end, every node must have every image and no record of a departed node.
 func TestClusterChurnsUnderLoad(t *testing.T) {
 	t.Parallel()
-	rounds, clients, given := *cycles, 16, *seed
-	if rounds == 0 {
-		rounds = fewCycles
-		if harness.Long {
-			rounds = 25
-		}
-	}
-	if given == 0 {
-		given = fewSeed
-		if rounds != fewCycles {
-			given = rand.Uint64()
-		}
-	}
-	t.Logf("seed %d: repeat this run with -seed=%d -cycles=%d", given, given, rounds)
-	d := harness.NewCluster(t, harness.NewBucket(t), harness.Options{DrainDelay: "2s", MaxNodes: mostNodes})
-	c := &churn{t: t, d: d, chance: rand.New(rand.NewPCG(given, 0)), watch: &loadgen.ToleranceWatch{},
-		traffic: &loadgen.Traffic{URL: d.URL(), PushInterval: 250 * time.Millisecond, PullInterval: 100 * time.Millisecond}}
-	d.WaitHealthy(harness.SettleTimeout)
-	c.watch.Expect("start", 1, d.Nodes)
-
-	working, stop := context.WithCancel(t.Context())
-	defer stop()
-	var group sync.WaitGroup
-	for i := range clients {
-		group.Go(func() { c.traffic.RunPusher(working, i) })
-		group.Go(func() { c.traffic.RunPuller(working, i) })
-	}
-	group.Go(func() { c.watch.Run(working) })
+	given := cmp.Or(*seed, rand.Uint64())
+	c := &churn{t: t, chance: rand.New(rand.NewPCG(given, 0)), watch: &loadgen.ToleranceWatch{}}
+	kinds := c.plan()
+	t.Logf("seed %d: repeat this run with make churn SEED=%d CYCLES=%d STEPS=%s", given, given, len(kinds), *only)
+	c.startCluster()
+	c.startLoad()
 	finish := sync.OnceFunc(func() {
-		stop()
-		group.Wait()
+		c.stopLoad()
 		c.report()
 	})
-	defer finish() // also if a change fails the test
-	for i := range rounds {
-		c.cycle(i)
+	defer finish() // also if a step fails the test
+	for i, kind := range kinds {
+		c.cycle(i, kind)
 	}
 	finish()
 	c.verifyNodes()
@@ -76,93 +87,126 @@ func TestClusterChurnsUnderLoad(t *testing.T) {
 
 // churn is the state of one test run.
 type churn struct {
-	t       testing.TB
-	d       *harness.Cluster
-	chance  *rand.Rand
-	deck    []string
-	dealt   bool // whether the first deck has been dealt
-	watch   *loadgen.ToleranceWatch
-	traffic *loadgen.Traffic
-	gaps    []time.Duration
+	t          testing.TB
+	d          *harness.Cluster
+	chance     *rand.Rand
+	watch      *loadgen.ToleranceWatch
+	hosts      hostWatch
+	traffic    *loadgen.Traffic
+	stopLoad   func()
+	pushers    int    // how many were started; each has its own repository
+	firstImage string // a copy of the first node's data directory, from when it was alone
+	current    string // describes the running step
+	gaps       []time.Duration
 }
 
-// draw chooses the next change from a shuffled deck, within the limits on the number of nodes. A deck has every kind of
-// change, with join and leave twice. The first deck starts with two joins, which take the cluster from three voters to
-// five.
-func (c *churn) draw() string {
-	if len(c.deck) == 0 {
-		c.deck = []string{"join", "join", "leave", "leave", "kill", "wipe", "move", "transfer"}
-		first := 0
-		if !c.dealt {
-			first, c.dealt = 2, true
+// plan returns the kinds of the steps: shuffled rounds, each of which has every kind.
+func (c *churn) plan() (planned []string) {
+	kinds := slices.Sorted(maps.Keys(steps))
+	if *only != "" {
+		kinds = strings.Split(*only, ",")
+	}
+	for _, kind := range kinds {
+		if steps[kind].run == nil {
+			c.t.Fatalf("unknown step %q: choose from %v", kind, slices.Sorted(maps.Keys(steps)))
 		}
-		rest := c.deck[first:]
-		c.chance.Shuffle(len(rest), func(i, j int) { rest[i], rest[j] = rest[j], rest[i] })
 	}
-	possible := func(kind string) bool {
-		return (kind != "join" || len(c.d.Nodes) < mostNodes) && (kind != "leave" || len(c.d.Nodes) > fewestNodes)
+	count := len(kinds)
+	if harness.Long {
+		count *= 2
 	}
-	i := max(0, slices.IndexFunc(c.deck, possible))
-	kind := c.deck[i]
-	c.deck = slices.Delete(c.deck, i, i+1)
-	if !possible(kind) { // only leave remained, and the cluster is at its minimum size
-		return "join"
+	count = cmp.Or(*cycles, count)
+	for len(planned) < count {
+		c.chance.Shuffle(len(kinds), func(i, j int) { kinds[i], kinds[j] = kinds[j], kinds[i] })
+		planned = append(planned, kinds...)
 	}
-	return kind
+	// The image of the first node is most dangerous while that node is still a member.
+	if i := slices.Index(planned, "image-first"); i > 0 {
+		planned[0], planned[i] = planned[i], planned[0]
+	}
+	return planned[:count]
 }
 
-// cycle makes one change, and waits until the cluster is healthy and pushes succeed.
-func (c *churn) cycle(i int) {
+// startCluster starts one node, takes an image of it, and adds nodes until the cluster tolerates a failure.
+func (c *churn) startCluster() {
+	c.d = harness.NewCluster(c.t, harness.NewBucket(c.t), harness.Options{
+		DrainDelay:      "2s",
+		InitialNodes:    1,
+		MaxNodes:        mostNodes + 1, // one slot is for a host that starts from an image
+		ClusterYAML:     []string{"dead: {replace: 10s, remove: 25s}"},
+		BeforeNodeStart: c.hosts.add,
+	})
+	_, pause := load()
+	c.traffic = &loadgen.Traffic{URL: c.d.URL(), PushInterval: pause, PullInterval: 100 * time.Millisecond}
+	c.waitForBackup()
+	c.firstImage = c.takeImage(c.d.Nodes[0])
+	c.growTo(fewestNodes)
+}
+
+// startLoad starts the clients and the watchers, and sets stopLoad.
+func (c *churn) startLoad() {
+	ctx, stop := context.WithCancel(c.t.Context())
+	var group sync.WaitGroup
+	clients, _ := load()
+	for i := c.pushers; i < c.pushers+clients; i++ {
+		group.Go(func() { c.traffic.RunPusher(ctx, i) })
+		group.Go(func() { c.traffic.RunPuller(ctx, i) })
+	}
+	c.pushers += clients
+	group.Go(func() { c.watch.Run(ctx) })
+	group.Go(func() { c.watchHosts(ctx) })
+	c.stopLoad = func() {
+		stop()
+		group.Wait()
+	}
+}
+
+func (c *churn) randomNode() *harness.Node { return c.d.Nodes[c.chance.IntN(len(c.d.Nodes))] }
+
+// tolerance returns the failure tolerance of a healthy cluster of the given size.
+func (c *churn) tolerance(nodes int) int { return (c.d.ExpectedVoters(nodes) - 1) / 2 }
+
+// waitForPushes waits until further pushes are acknowledged.
+func (c *churn) waitForPushes() {
 	c.t.Helper()
-	kind, victim := c.draw(), c.d.Nodes[c.chance.IntN(len(c.d.Nodes))]
-	leads := ""
-	if c.d.Leader(30*time.Second) == victim {
-		leads = ", which leads"
+	clients, _ := load()
+	if err := c.traffic.WaitForProgress(30*time.Second, 2*clients); err != nil {
+		c.t.Fatalf("%s: %v", c.current, err)
 	}
-	what := fmt.Sprintf("cycle %d: %s %s%s", i+1, kind, victim.Name, leads)
-	whole := (c.d.ExpectedVoters(len(c.d.Nodes)) - 1) / 2
-	others := c.d.Others(victim)
+}
+
+// resize adds or removes nodes until the step is possible.
+func (c *churn) resize(s step) {
+	if len(c.d.Nodes) < s.fewest {
+		c.growTo(s.fewest)
+	}
+	for len(c.d.Nodes) > s.most {
+		c.leave(c.randomNode())
+		c.d.WaitHealthy(harness.SettleTimeout)
+	}
+}
+
+// cycle runs one step, and waits until the cluster is healthy and pushes succeed.
+func (c *churn) cycle(i int, kind string) {
+	c.t.Helper()
+	c.current = fmt.Sprintf("cycle %d: resizing for %s", i+1, kind)
+	c.resize(steps[kind])
+	victim := c.randomNode()
+	c.current = fmt.Sprintf("cycle %d: %s", i+1, kind)
 	began := time.Now()
-	switch kind {
-	case "join":
-		c.watch.Expect(what, whole, c.d.Nodes)
-		what = fmt.Sprintf("cycle %d: join %s", i+1, c.d.Join().Name)
-	case "leave":
-		c.watch.Expect(what, (c.d.ExpectedVoters(len(others))-1)/2, others)
-		c.d.Leave(victim)
-	case "kill":
-		c.watch.Expect(what, whole-1, others)
-		victim.Proc.Kill()
-		time.Sleep(time.Duration(c.chance.IntN(3000)) * time.Millisecond) // the downtime is random
-		c.d.Restart(victim)
-	case "wipe":
-		c.watch.Expect(what, whole-1, others)
-		victim.Proc.Kill()
-		c.d.Wipe(victim)
-		c.d.DynamicBalancer.WaitDown(victim.Slot) // replacing a disk takes longer than the balancer's health check
-		c.d.Restart(victim)
-	case "move":
-		c.watch.Expect(what, whole-1, others)
-		c.d.Stop(victim)
-		victim.AssignAddrs()
-		c.d.Restart(victim)
-	case "transfer":
-		c.watch.Expect(what, whole, c.d.Nodes)
-		c.d.MustTransferLeadership(c.d.Nodes[c.chance.IntN(len(c.d.Nodes))], victim)
-	}
+	c.t.Logf("%s at %s; %s was drawn, %s leads", c.current, began.Format(time.TimeOnly), victim.Name, c.d.Leader(30*time.Second).Name)
+	steps[kind].run(c, victim)
 	c.d.WaitHealthy(harness.SettleTimeout)
-	if err := c.traffic.WaitForProgress(30*time.Second, 32); err != nil {
-		c.t.Fatalf("%s: %v", what, err)
-	}
+	c.waitForPushes()
 	end := time.Now()
 	gap := c.traffic.LongestGap(began, end)
 	c.gaps = append(c.gaps, gap)
 	c.watch.Mu.Lock()
 	least := c.watch.Lowest
 	c.watch.Mu.Unlock()
-	c.watch.Expect(what+", done", (c.d.ExpectedVoters(len(c.d.Nodes))-1)/2, c.d.Nodes)
+	c.watch.Expect(c.current+", done", c.tolerance(len(c.d.Nodes)), c.d.Nodes)
 	c.t.Logf("%s: healthy after %v with %d nodes; longest time without an acknowledged push %v; lowest failure tolerance %d",
-		what, end.Sub(began).Round(100*time.Millisecond), len(c.d.Nodes), gap.Round(time.Millisecond), least)
+		c.current, end.Sub(began).Round(100*time.Millisecond), len(c.d.Nodes), gap.Round(time.Millisecond), least)
 }
 
 // report logs the statistics, and fails the test for violations that the clients or the tolerance watcher saw.
@@ -176,8 +220,8 @@ func (c *churn) report() {
 	for _, failure := range f.PushFailures[:min(10, len(f.PushFailures))] {
 		t.Logf("repeated: %.300s", failure)
 	}
-	if c.watch.Polls == 0 || f.Pulls == 0 {
-		t.Error("no status polls or no pulls ran: the test is inconclusive")
+	if c.watch.Polls == 0 || c.hosts.checks == 0 || f.Pulls == 0 {
+		t.Error("no status polls, no host checks or no pulls ran: the test is inconclusive")
 	}
 	for _, problem := range slices.Concat(f.Violations, c.watch.Drops)[:min(20, len(f.Violations)+len(c.watch.Drops))] {
 		t.Error(problem)
