@@ -252,8 +252,8 @@ chaos: install-test build faults previous ## inject faults under load for DURATI
 chaos-exhibits: install-test ## check that the tests detect each defect in chaos/exhibits (ONLY=regexp)
 	env -u PONTOON_TEST_BIN go run ./chaos/exhibits $(if $(ONLY),-only='$(ONLY)')
 
-churn: install-test build ## add, remove, kill, copy and restore nodes under load, as operators and autoscalers do (SEED, CYCLES, STEPS=terminate,...)
-	$(E2E) -timeout 2h ./chaos/soak/churn -cycles=$(or $(CYCLES),0) -steps=$(STEPS) $(if $(SEED),-seed=$(SEED))
+churn: install-test build ## add, remove, kill, copy and restore nodes under load, as operators and autoscalers do (SEED, CYCLES, KINDS=terminate,...)
+	$(E2E) -timeout 2h ./chaos/soak/churn -cycles=$(or $(CYCLES),0) -kinds=$(KINDS) $(if $(SEED),-seed=$(SEED))
 
 drill: install-test build ## test restores, garbage collection, a failover to a standby site and an emptied bucket under load; includes make mistakes
 	LONG=1 $(E2E) -timeout 2h ./chaos/soak/drill $(MISTAKES)

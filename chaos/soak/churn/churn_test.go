@@ -20,7 +20,7 @@ import (
 var (
 	cycles = flag.Int("cycles", 0, "number of steps; 0: each kind once, or twice with LONG=1")
 	seed   = flag.Uint64("seed", 0, "seed of the steps; 0: a random seed, which is printed")
-	only   = flag.String("steps", "", "comma-separated kinds of steps; empty: all")
+	only   = flag.String("kinds", "", "comma-separated kinds of steps; empty: all")
 )
 
 const (
@@ -70,7 +70,7 @@ func TestClusterChurnsUnderLoad(t *testing.T) {
 	given := cmp.Or(*seed, rand.Uint64())
 	c := &churn{t: t, chance: rand.New(rand.NewPCG(given, 0)), watch: &loadgen.ToleranceWatch{}}
 	kinds := c.plan()
-	t.Logf("seed %d: repeat this run with make churn SEED=%d CYCLES=%d STEPS=%s", given, given, len(kinds), *only)
+	t.Logf("seed %d: repeat this run with make churn SEED=%d CYCLES=%d KINDS=%s", given, given, len(kinds), *only)
 	c.startCluster()
 	c.startLoad()
 	finish := sync.OnceFunc(func() {
