@@ -6,25 +6,16 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pontoon-registry/pontoon/chaos/internal/fakes"
 	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
 )
-
-// trivyWithOnePackage prints the JSON of Trivy 0.70 for an image with one package. chaos/soak/scan runs the real program.
-const trivyWithOnePackage = `#!/bin/sh
-for last; do :; done
-case "$1" in
-version) echo '{"Version": "0.70.0", "VulnerabilityDB": {"UpdatedAt": "2026-01-01T00:00:00Z"}}' ;;
-*) echo '{"SchemaVersion": 2, "ArtifactName": "'"$last"'",
-	"Results": [{"Class": "lang-pkgs", "Packages": [{"Name": "left-pad", "Version": "1.3.0"}]}]}' ;;
-esac
-`
 
 // TestAScannersPackageListIsInTheReplicaAndTheBackup restores clusters whose scanner is down, so that no scan can replace the list.
 func TestAScannersPackageListIsInTheReplicaAndTheBackup(t *testing.T) {
 	t.Parallel()
 	dir, primary, replica := t.TempDir(), harness.NewBucket(t), harness.NewBucket(t)
 	trivy, backup := filepath.Join(dir, "trivy"), filepath.Join(dir, "backup")
-	harness.Must(t, os.WriteFile(trivy, []byte(trivyWithOnePackage), 0o700))
+	harness.Must(t, os.WriteFile(trivy, []byte(fakes.TrivyWithOnePackage), 0o700))
 	c := harness.NewCluster(t, primary, harness.Options{InitialNodes: 1, NoBalancer: true, DrainDelay: "0s",
 		ExtraYAML: "scan: {scanners: [{name: trivy, trivy: " + trivy + "}]}\nreplica:\n" + replica.YAML()})
 	n := c.Nodes[0]

@@ -13,7 +13,7 @@ import (
 )
 
 // The releases with the command versions 9 and 10.
-const release9, release10 = "18b9dbf", "be82395"
+const release9, release10, release11 = "18b9dbf", "be82395", "3ebf5cc"
 
 // binaryOf returns the path of a release's binary, or "" for the binary under test.
 func binaryOf(release string) string {

@@ -37,6 +37,11 @@ var uncoveredRanges = map[string]string{
 	"rangeCheckpoint":       "holds only progress that a job can repeat",
 	"rangeMirrorUpload":     "exists only while a mirror uploads a large layer",
 	"rangePartPage":         "exists only during a chunked upload of more than 32 parts to a bucket",
+
+	"rangeRename":       "exists only during a rename",
+	"rangeRegionCopy":   "is a queue that the nodes empty",
+	"rangeRegionStores": "is in TestRegionsAndPackageListsSurvive",
+	"rangePackageList":  "is in TestRegionsAndPackageListsSurvive",
 }
 
 // coversEveryRange fails if a key range of the release has no rows. After a release that adds a range, the test must

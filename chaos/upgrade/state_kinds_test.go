@@ -280,7 +280,7 @@ func newFixedScanner(t *testing.T) string {
 	routes.HandleFunc("GET /api/v1/metadata", s.ServeMetadata)
 	routes.HandleFunc("GET /api/v1/scan/{id}/report", s.ServeReport)
 	routes.HandleFunc("POST /api/v1/scan", func(w http.ResponseWriter, r *http.Request) {
-		scan := &fakes.Scan{Done: done, Found: []map[string]any{{"id": fixedVulnerability, "package": "libc", "version": "1", "severity": "Critical"}}}
+		scan := &fakes.Scan{Done: done, Found: []map[string]any{{"id": fixedVulnerability, "package": "libc", "version": "1", "severity": "Critical", "description": "It leaks."}}}
 		if err := json.NewDecoder(r.Body).Decode(scan); err != nil {
 			http.Error(w, err.Error(), http.StatusBadRequest)
 			return

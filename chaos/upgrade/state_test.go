@@ -104,6 +104,9 @@ auth:
 			c.failedBinds, c.upstreamResponses, c.deliveries,
 		})
 	}
+	if release.Commit != release9 && release.Commit != release10 {
+		kinds = append(kinds, c.invitations, c.importedCredentials, c.retiredSecrets, c.joinTokens, c.renames)
+	}
 	c.AuthCluster = harness.NewAuthCluster(t, c.store, harness.Options{NoBalancer: true, NoAccessLog: true, DrainDelay: "0s", ExtraYAML: settings + c.former.Config(), BeforeStart: func(d *harness.Cluster) {
 		c.upgrade.Cluster = d
 		for _, n := range d.Nodes {
