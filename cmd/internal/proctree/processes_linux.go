@@ -13,7 +13,7 @@ import (
 
 // attach makes cmd end with this process, and reports whether its orphaned descendants become children of this process.
 func attach(cmd *exec.Cmd) (adoptsOrphans bool) {
-	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	cmd.SysProcAttr.Pdeathsig = syscall.SIGKILL
 	return unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0) == nil
 }
 

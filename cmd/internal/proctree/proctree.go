@@ -81,7 +81,7 @@ func Start(c Config) (*Tree, error) {
 	defer os.NewFile(uintptr(ends[1]), "caller").Close()
 	t := &Tree{socket: os.NewFile(uintptr(ends[0]), "supervisor"), signals: notifyOfStop()}
 	t.supervisor = exec.CommandContext(context.Background(), executable())
-	t.supervisor.Args = append([]string{"pontoon", supervisorFlag, strconv.Itoa(ends[1])}, c.Args...)
+	t.supervisor.Args = append([]string{"pontoon", supervisorFlag, t.supervisor.Path, strconv.Itoa(ends[1])}, c.Args...)
 	t.supervisor.Env = c.Env
 	t.supervisor.Stdin, t.supervisor.Stdout, t.supervisor.Stderr = c.Stdin, c.Stdout, c.Stderr
 	t.Extend(c.Deadline)

@@ -15,7 +15,7 @@ import (
 )
 
 const (
-	// supervisorFlag is the supervisor's first argument. The socket's descriptor and the command follow.
+	// supervisorFlag is the supervisor's first argument. The program's path, the socket's descriptor and the command follow.
 	supervisorFlag = "--supervise"
 	// scanInterval is the longest time between two checks of the processes.
 	scanInterval = 100 * time.Millisecond
@@ -24,7 +24,7 @@ const (
 )
 
 // IsSupervisor reports whether Start has started this process. Its main function must then only call Supervise.
-func IsSupervisor() bool { return len(os.Args) > 3 && os.Args[1] == supervisorFlag }
+func IsSupervisor() bool { return len(os.Args) > 4 && os.Args[1] == supervisorFlag }
 
 // supervisor is the state of the supervisor process.
 type supervisor struct {
@@ -40,7 +40,7 @@ type supervisor struct {
 // Supervise runs the supervisor. The process must exit afterwards, with a code other than 0 after an error.
 func Supervise() error {
 	runtime.LockOSThread() // Pdeathsig applies to the thread that starts the command
-	descriptor, args := os.Args[2], os.Args[3:]
+	program, descriptor, args := os.Args[2], os.Args[3], os.Args[4:]
 	signals := notifyOfStop()
 	fd, err := strconv.Atoi(descriptor)
 	if err != nil {
@@ -50,7 +50,9 @@ func Supervise() error {
 	s := &supervisor{socket: os.NewFile(uintptr(fd), "caller")}
 	requests := make(chan request)
 	go s.readRequests(requests) // ends with the process
-	for monotonicTime() >= s.deadline { // after a slow start, the first deadline may have passed
+
+	// After a slow start, the first deadline may have passed.
+	for monotonicTime() >= s.deadline {
 		r := <-requests
 		if r.Stop {
 			s.send(report{Error: "interrupted"})
@@ -61,15 +63,42 @@ func Supervise() error {
 
 	cmd := exec.CommandContext(context.Background(), args[0], args[1:]...)
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = os.Stdin, os.Stdout, os.Stderr
+	cmd.SysProcAttr = &syscall.SysProcAttr{}
 	adoptsOrphans := attach(cmd)
-	if err := cmd.Start(); err != nil {
+	if err := startInCallersGroup(cmd, program); err != nil {
 		s.send(report{Error: err.Error()})
 		return nil
 	}
 	s.command = cmd.Process.Pid
-	// The command has inherited the caller's process group. A signal to that group must not suspend or kill the supervisor.
-	_, _ = syscall.Setsid() // fails only for the leader of a group
 	return s.run(requests, signals, adoptsOrphans)
+}
+
+// startInCallersGroup starts cmd in the caller's process group. The supervisor first leaves that group, so that a signal to
+// the group cannot suspend or kill it. It then leaves the session, where it would change the job control of an orphaned group.
+func startInCallersGroup(cmd *exec.Cmd, program string) error {
+	if group := syscall.Getpgrp(); group != 0 { // a group outside this PID namespace can only be inherited
+		cmd.SysProcAttr.Setpgid, cmd.SysProcAttr.Pgid = true, group
+		if err := joinNewGroup(program); err != nil {
+			return fmt.Errorf("leave the process group: %w", err)
+		}
+	}
+	if err := cmd.Start(); err != nil {
+		return err
+	}
+	_, _ = syscall.Setsid() // fails only for the leader of a group
+	return nil
+}
+
+// joinNewGroup moves this process to a new group. A temporary process creates the group, because a leader cannot call Setsid.
+func joinNewGroup(program string) error {
+	attributes := &syscall.ProcAttr{Sys: &syscall.SysProcAttr{Setpgid: true}}
+	leader, err := syscall.ForkExec(program, []string{"pontoon", "--help"}, attributes)
+	if err != nil {
+		return err
+	}
+	err = syscall.Setpgid(0, leader)
+	_ = syscall.Kill(leader, syscall.SIGKILL) // it also exits by itself, and reap collects it
+	return err
 }
 
 // readRequests forwards the caller's requests. The caller's exit counts as a request to stop.
