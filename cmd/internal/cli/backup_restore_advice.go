@@ -5,6 +5,7 @@ import (
 	"io"
 	"strings"
 
+	"github.com/pontoon-registry/pontoon/api/suggest"
 	"github.com/pontoon-registry/pontoon/cmd/config"
 )
 
@@ -18,16 +19,29 @@ func writeStepsAfterRestore(w io.Writer, c *config.Config, restored *restoredSna
 		"Start this node: `pontoon serve`. `pontoon status` shows when it is ready, and `pontoon repo list` shows its contents.",
 		joinAdvice(c),
 		ownershipAdvice(c, restored),
-		"Replication, webhooks, scans, retention and eviction are paused. Unless this is a drill: pontoon cluster resume",
+		"Replication, webhooks, scans, retention and eviction are paused. Unless this is a drill: `pontoon cluster resume`",
 	}
 	if len(c.Regions) > 1 {
 		steps = append(steps, fmt.Sprintf("The cluster uses only the store of region %s. "+
-			"The nodes of another region are ready after: pontoon region add NAME", c.Cluster.Region))
+			"The nodes of another region are ready after: `pontoon region add NAME`", c.Cluster.Region))
 	}
 	_, _ = fmt.Fprintln(w, "\nWhat to do next:")
 	for i, step := range steps {
 		_, _ = fmt.Fprintf(w, "  %d. %s\n", i+1, strings.ReplaceAll(step, "\n", "\n     "))
 	}
+}
+
+// addFlagsToAdvice adds the flags of a restore to all suggested commands, because even `pontoon serve` needs its configuration.
+func addFlagsToAdvice(text, flags string) string {
+	var out strings.Builder
+	for line := range strings.Lines(text) {
+		if strings.HasPrefix(strings.TrimSpace(line), "pontoon gc ") { // the whole line is a command
+			out.WriteString(strings.Replace(line, "\n", " "+flags+"\n", 1))
+		} else {
+			out.WriteString(suggest.AddFlags(line, flags, func([]string) bool { return true }))
+		}
+	}
+	return out.String()
 }
 
 // joinAdvice says how other nodes join the restored node.

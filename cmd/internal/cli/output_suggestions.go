@@ -16,16 +16,18 @@ var documentCommands = []string{"access show", "retention show", "policy show", 
 // completeSuggestions adds the connection flags of this invocation to the commands that its output suggests.
 func (a *app) completeSuggestions(cmd *cobra.Command) {
 	flags := a.connectionFlags()
-	// The commands that a restore suggests need its configuration, even those that call no node.
 	isRestore := commandPath(cmd) == "backup restore"
 	if flags == "" || (!callsNode(cmd) && !isRestore) {
 		return
 	}
 	applies := func(words []string) bool {
 		suggested, _, err := cmd.Root().Find(words)
-		return err == nil && (isRestore || callsNode(suggested))
+		return err == nil && callsNode(suggested)
 	}
 	a.addConnectionFlags = func(text string) string { return addLocalFlags(text, flags, applies) }
+	if isRestore {
+		a.addConnectionFlags = func(text string) string { return addFlagsToAdvice(text, flags) }
+	}
 	if w, ok := a.err.(*escapingWriter); ok {
 		w.edit = a.addConnectionFlags
 	}
