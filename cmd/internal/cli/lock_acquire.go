@@ -129,10 +129,14 @@ func (a *app) tryLock(ctx context.Context, opts lockOptions) (lockGrant, error) 
 		return lockGrant{}, err
 	}
 	g := lockGrant{res.GetToken(), sent.Add(opts.ttl)}
-	if time.Since(sent) > opts.ttl/3 {
-		g.until, err = a.renewGrant(ctx, opts, g.token)
+	if time.Since(sent) <= opts.ttl/3 {
+		return g, nil
 	}
-	return g, err
+	until, err := a.renewGrant(ctx, opts, g.token)
+	if err != nil && mayBeRestarting(err) && time.Until(g.until) > opts.ttl/3 {
+		return g, nil // There is time for another renewal.
+	}
+	return lockGrant{g.token, until}, err
 }
 
 // renewGrant renews the lock, and returns the time until which it is valid.
@@ -234,6 +238,8 @@ func (a *app) runChild(ctx context.Context, opts lockOptions, g lockGrant, comma
 	stopRenewing()
 	lostErr := <-lost
 	switch {
+	case lostErr != nil && errors.Is(err, proctree.ErrNotStopped):
+		return fmt.Errorf("%w; %w", err, lostErr)
 	case lostErr != nil:
 		return lostErr
 	case !time.Now().Before(deadline): // this process was suspended

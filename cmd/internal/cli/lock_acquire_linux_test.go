@@ -166,6 +166,15 @@ func TestLockLetsAnInterruptedCommandCleanUp(t *testing.T) {
 	f.expectReleaseAfterStep()
 }
 
+func TestLockDoesNotInterruptACleanupThatHasBegun(t *testing.T) {
+	f := newLockFixture(t)
+	// The child stands for a cleanup that Ctrl-C has started. It ends when the script has received its own signal.
+	cmd := f.start("1h", `mkfifo go; exec 8<>go; trap 'signaled=1' TERM; (echo started; read line <&8; sleep 0.2; echo cleaned) &
+		until [ "$signaled" ]; do sleep 0.05; done; echo >&8; wait`)
+	f.must(cmd.Process.Signal(syscall.SIGINT))
+	f.expect("cleaned")
+}
+
 func TestLockLossStopsAllDescendants(t *testing.T) {
 	for _, code := range []connect.Code{connect.CodeAborted, connect.CodeUnavailable} {
 		t.Run(code.String(), func(t *testing.T) {

@@ -38,6 +38,9 @@ import (
 // KillDelay is the longest time between SIGTERM and SIGKILL.
 const KillDelay = 5 * time.Second
 
+// cleanupDelay is how long a command may stop its descendants itself after the caller has received a signal.
+const cleanupDelay = 3 * time.Second
+
 // ErrNotStopped means that the supervisor failed or was killed.
 var ErrNotStopped = errors.New("processes of the command may still be running")
 
@@ -50,11 +53,13 @@ type Config struct {
 	Deadline time.Time
 }
 
-// request is a message to the supervisor. One field is set.
+// request is a message to the supervisor.
 type request struct {
 	// Deadline is a value of monotonicTime, so a delayed message does not extend it.
 	Deadline     time.Duration
 	Stop, Detach bool
+	// Delay postpones the SIGTERM of Stop for the descendants, while the command runs.
+	Delay time.Duration
 }
 
 // report is the supervisor's only message: the command's status, or why it did not start.
@@ -117,16 +122,21 @@ func (t *Tree) Wait(ctx context.Context) (int, error) {
 		defer close(exited)
 		readErr = json.NewDecoder(t.socket).Decode(&result)
 	}()
-	interrupted := true
+	interrupted, delay := true, time.Duration(0)
 	select {
 	case <-ctx.Done():
+		signal.Stop(notifyOfStop()) // A signal may have canceled ctx. Stop waits until it is in all channels.
+		if len(t.signals) > 0 {
+			delay = cleanupDelay
+		}
 	case <-t.signals:
+		delay = cleanupDelay
 	case <-exited:
 		// Ctrl-C also reaches the command, which may exit first. Stop waits until received signals are in their channels.
 		signal.Stop(notifyOfStop())
 		interrupted = len(t.signals) > 0 || ctx.Err() != nil || result.Status.Signaled()
 	}
-	t.send(request{Stop: interrupted, Detach: !interrupted})
+	t.send(request{Stop: interrupted, Detach: !interrupted, Delay: delay})
 	<-exited
 	if err := cmp.Or(t.supervisor.Wait(), readErr); err != nil {
 		return 0, fmt.Errorf("%w: supervisor: %w", ErrNotStopped, err)

@@ -33,6 +33,8 @@ type supervisor struct {
 	command int
 	// deadline and killAt are values of monotonicTime. killAt is 0 until the processes are being stopped.
 	deadline, killAt time.Duration
+	// termAt is the value of monotonicTime at which the descendants get SIGTERM, or 0.
+	termAt time.Duration
 	// known holds the descendants that the last scan found.
 	known map[processID]bool
 }
@@ -131,6 +133,7 @@ func (s *supervisor) run(requests <-chan request, signals <-chan os.Signal, adop
 			return nil
 		}
 		now, wait := monotonicTime(), scanInterval
+		s.terminateDescendants(now)
 		switch {
 		case now < s.deadline:
 			wait = min(wait, s.deadline-now)
@@ -138,7 +141,7 @@ func (s *supervisor) run(requests <-chan request, signals <-chan os.Signal, adop
 			s.killAt = now
 		}
 		if s.killAt != 0 && now >= s.killAt {
-			s.signalAll(syscall.SIGKILL) // repeatedly, because processes can fork during a scan
+			s.killAll() // repeatedly, because processes can fork during a scan
 			if now > s.killAt+killTimeout {
 				return fmt.Errorf("SIGKILL did not end the processes %v", s.descendants())
 			}
@@ -147,11 +150,11 @@ func (s *supervisor) run(requests <-chan request, signals <-chan os.Signal, adop
 		case <-time.After(wait):
 		case <-exits:
 		case <-signals:
-			s.terminate()
+			s.terminate(0)
 		case r := <-requests:
 			s.deadline = max(s.deadline, r.Deadline)
 			if r.Stop {
-				s.terminate()
+				s.terminate(r.Delay)
 			}
 			if r.Detach && s.killAt == 0 {
 				return nil
@@ -160,18 +163,41 @@ func (s *supervisor) run(requests <-chan request, signals <-chan os.Signal, adop
 	}
 }
 
-// terminate sends SIGTERM only once, so that it does not end the processes that a script starts to clean up.
-func (s *supervisor) terminate() {
-	if s.killAt == 0 {
-		s.killAt = monotonicTime() + KillDelay
-		s.signalAll(syscall.SIGTERM)
-		s.signalAll(syscall.SIGCONT) // a suspended process cannot handle SIGTERM
+// terminate sends SIGTERM to the command, and schedules it for the descendants. Without a delay, it could end a cleanup that the
+// command has begun because Ctrl-C has reached it too.
+func (s *supervisor) terminate(delay time.Duration) {
+	if s.killAt != 0 {
+		return
+	}
+	now := monotonicTime()
+	s.termAt, s.killAt = now+delay, now+KillDelay
+	if s.command != 0 {
+		sendTerm(s.command)
 	}
 }
 
-func (s *supervisor) signalAll(sig syscall.Signal) {
+// terminateDescendants sends the scheduled SIGTERM once, when it is due or the command has exited.
+func (s *supervisor) terminateDescendants(now time.Duration) {
+	due := now >= s.termAt || s.command == 0
+	if s.termAt == 0 || !due {
+		return
+	}
+	s.termAt = 0
 	for _, pid := range s.descendants() {
-		_ = syscall.Kill(pid, sig) // run detects a process that remains
+		if pid != s.command {
+			sendTerm(pid)
+		}
+	}
+}
+
+func sendTerm(pid int) {
+	_ = syscall.Kill(pid, syscall.SIGTERM) // run detects a process that remains
+	_ = syscall.Kill(pid, syscall.SIGCONT) // a suspended process cannot handle SIGTERM
+}
+
+func (s *supervisor) killAll() {
+	for _, pid := range s.descendants() {
+		_ = syscall.Kill(pid, syscall.SIGKILL) // run detects a process that remains
 	}
 }
 
