@@ -25,7 +25,8 @@ const (
 // PrepareLeave asks the leader to approve that this node leaves. The leader demotes the node, so that the quorum no longer depends
 // on it. The node still serves requests: drain them, and then call Leave.
 //
-// After an error or a restart, the node is an ordinary member, and is promoted again if a voter is needed.
+// After an error or a restart, the node is an ordinary member, and is promoted again if a voter is needed. With force, the demotion
+// may leave no quorum. PrepareLeave then fails, and the cluster is unavailable until enough other voters return.
 func (n *Node) PrepareLeave(ctx context.Context, force bool, by *metav1.Envelope) error {
 	if err := n.checkJoined(); err != nil {
 		return err

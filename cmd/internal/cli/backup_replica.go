@@ -105,14 +105,16 @@ func (s *snapshotSource) lastActiveCluster(ctx context.Context, unattended bool)
 	if err != nil {
 		return "" // Opening the snapshot reports the error, or asks for --cluster.
 	}
-	if unattended && !concurrent {
+	if (unattended && !concurrent) || s.isOwnedBy(ctx, id) {
 		return id
 	}
+	return ""
+}
+
+// isOwnedBy reports whether the location has a readable ownership marker that names the cluster.
+func (s *snapshotSource) isOwnedBy(ctx context.Context, clusterID string) bool {
 	holder, _, err := owner.MarkIn(s.objects, slog.New(slog.DiscardHandler)).Owner(ctx)
-	if err != nil || holder != id {
-		return ""
-	}
-	return id
+	return err == nil && holder == clusterID
 }
 
 // expectCopiedLog makes a missing end of the log an error, if the replica's marker says how far the log was copied.

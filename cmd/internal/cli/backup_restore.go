@@ -129,6 +129,9 @@ func (a *app) restoreSnapshot(ctx context.Context, opts snapshotRestoreOptions) 
 	if result.Loaded, err = from.load(ctx, into.Store(), a.startProgress()); err != nil {
 		return opts.suggestReplicaCopy(source, result.from.ClusterID, err)
 	}
+	if err := checkNotADrill(ctx, opts, from, result.System); err != nil {
+		return err
+	}
 	dir, inUse := from.source.directory, false
 	regional := result.Regional || len(c.Regions) > 0
 	if dir != nil {

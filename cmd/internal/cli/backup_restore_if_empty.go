@@ -8,7 +8,9 @@ import (
 	"log/slog"
 
 	"github.com/pontoon-registry/pontoon/cluster"
+	"github.com/pontoon-registry/pontoon/cluster/backup"
 	"github.com/pontoon-registry/pontoon/cmd/config"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
 // reasonToSkipRestore implements --if-empty. It returns "" if the host needs a restore.
@@ -46,6 +48,22 @@ func discoverCluster(ctx context.Context, c *config.Config) (string, error) {
 		return "", err
 	}
 	return cluster.Discover(ctx, c.ForCluster(secrets, nil, slog.New(slog.DiscardHandler)))
+}
+
+// checkNotADrill stops a start script from choosing a restored cluster that was never resumed, if its source has later changes.
+func checkNotADrill(ctx context.Context, opts snapshotRestoreOptions, from *openedSnapshot, system *metav1.System) error {
+	origin, source := system.GetRestored(), from.source
+	named := opts.cluster != "" || source.file != "" || source.selector.ClusterID != "" || source.selector.Name != ""
+	if !opts.unattended || named || !origin.GetPaused() {
+		return nil
+	}
+	point := backup.Position{Incarnation: origin.GetIncarnation(), Index: origin.GetIndex()}
+	last, err := backup.LastPosition(ctx, source.archive, origin.GetClusterId(), point)
+	if err != nil || last.Compare(point) <= 0 || source.isOwnedBy(ctx, system.GetClusterId()) {
+		return err
+	}
+	return fmt.Errorf("cluster %s ran last, but may be a drill: it lacks later changes of cluster %s. Choose one of them with --cluster",
+		system.GetClusterId(), origin.GetClusterId())
 }
 
 // showRestoreSkipped reports that --if-empty found a node or a cluster.

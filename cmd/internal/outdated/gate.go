@@ -121,7 +121,7 @@ func (a guardedArchive) Delete(ctx context.Context, names ...string) error {
 func (g *Guard) Propose(ctx context.Context, c *metav1.Command) (*metav1.Result, error) {
 	s := g.state.Load()
 	settled := s.mayRun() && !s.compared[Primary].IsZero()
-	if !settled && meta.Changes(c) != "" {
+	if !settled && (meta.Changes(c) != "" || c.GetAcquireLock() != nil) {
 		if err := g.admitChange(ctx); err != nil {
 			return nil, err
 		}
@@ -137,10 +137,12 @@ func (g *Guard) Propose(ctx context.Context, c *metav1.Command) (*metav1.Result,
 	return g.Ledger.Propose(ctx, c)
 }
 
-// dependsOnPause reports whether a command could replace or end the pause, or requests work of a paused job.
+// dependsOnPause reports whether a command could replace or end the pause, grants a lock, or requests work of a paused job.
 func dependsOnPause(c *metav1.Command) bool {
 	switch c.GetKind().(type) {
 	case *metav1.Command_ResumeWebhooks, *metav1.Command_RequestCycle, *metav1.Command_SwapStores:
+		return true
+	case *metav1.Command_AcquireLock: // The newer state may have granted the same fencing token.
 		return true
 	}
 	return c.GetSetFreeze().GetRepositories() == policy.Everything || c.GetOpenBackup().GetPlace() == backup.PlaceArchive
