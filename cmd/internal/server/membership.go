@@ -75,7 +75,7 @@ func (r *registry) Remove(ctx context.Context, node string, force, dryRun bool, 
 }
 
 // Leave implements admin.Membership. If the leader approves, the node drains as on SIGTERM, is removed from the cluster, and
-// stops, even if the caller disconnects. Otherwise it keeps serving.
+// stops, even if the caller disconnects. Otherwise it keeps running.
 func (r *registry) Leave(ctx context.Context, force, dryRun bool, by *metav1.Envelope) (string, error) {
 	if dryRun {
 		return r.node.ID(), r.node.MayLeave(ctx, force, by)
