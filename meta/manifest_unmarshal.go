@@ -5,8 +5,12 @@ import (
 	"fmt"
 )
 
-// maxListEntries is more than the number of valid descriptors that fit into a manifest.
-const maxListEntries = 1 << 16
+const (
+	// minDescriptorSize is less than the size of any valid descriptor in JSON, in bytes.
+	minDescriptorSize = 64
+	// maxShortEntries limits a list whose entries are too short to be descriptors.
+	maxShortEntries = 256
+)
 
 // UnmarshalManifest is json.Unmarshal with a limit on the number of descriptors. Package json also reads the key "Layers", which
 // ParseManifest ignores, so a valid manifest could otherwise decode to two million empty descriptors.
@@ -25,8 +29,8 @@ type limitedList struct{}
 func (*limitedList) UnmarshalJSON(array []byte) error {
 	var entries []struct{}
 	_ = json.Unmarshal(array, &entries) // entries of other types are counted too
-	if len(entries) > maxListEntries {
-		return fmt.Errorf("a list has %d descriptors, at most %d are accepted", len(entries), maxListEntries)
+	if limit := max(len(array)/minDescriptorSize, maxShortEntries); len(entries) > limit {
+		return fmt.Errorf("a list has %d descriptors, at most %d are accepted", len(entries), limit)
 	}
 	return nil
 }

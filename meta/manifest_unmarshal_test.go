@@ -6,10 +6,10 @@ import (
 )
 
 func TestUnmarshalManifestLimitsDescriptors(t *testing.T) {
-	for entries, accepted := range map[int]bool{maxListEntries: true, maxListEntries + 1: false} {
-		body := `{"Layers":[` + strings.Repeat("{},", entries-1) + `{}],"layers":[]}`
+	for entry, accepted := range map[string]bool{`{"digest":"sha256:` + strings.Repeat("a", 64) + `"},`: true, "{},": false} {
+		body := `{"Layers":[` + strings.Repeat(entry, 1000) + `{}],"layers":[]}`
 		if err := UnmarshalManifest([]byte(body), &outline{}); (err == nil) != accepted {
-			t.Errorf("%d descriptors: got %v", entries, err)
+			t.Errorf("a list of %s got %v", entry, err)
 		}
 	}
 }

@@ -2,7 +2,6 @@ package oci
 
 import (
 	"bytes"
-	"encoding/json"
 	"net/http"
 	"strings"
 
@@ -89,7 +88,7 @@ func (m pushedManifest) checkPlaceholder() error {
 func isPlaceholder(body []byte) bool {
 	var image ocispec.Manifest
 	empty := ocispec.DescriptorEmptyJSON.Digest
-	return bytes.Contains(body, []byte(empty)) && json.Unmarshal(body, &image) == nil &&
+	return bytes.Contains(body, []byte(empty)) && meta.UnmarshalManifest(body, &image) == nil &&
 		image.ArtifactType == "" && image.Config.Digest != empty &&
 		len(image.Layers) == 1 && image.Layers[0].Digest == empty && strings.Contains(image.Layers[0].MediaType, ".tar")
 }

@@ -3,7 +3,6 @@ package proxy
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -60,7 +59,7 @@ func (f *fetcher) knownSize(ctx context.Context, d meta.Digest) int64 {
 		}
 		var image ocispec.Manifest
 		body, err := v.ManifestBody(manifest)
-		if err := cmp.Or(err, json.Unmarshal(body, &image)); err != nil {
+		if err := cmp.Or(err, meta.UnmarshalManifest(body, &image)); err != nil {
 			return err
 		}
 		for _, layer := range append(image.Layers, image.Config) {

@@ -3,7 +3,6 @@ package proxy
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"slices"
 	"strings"
@@ -103,7 +102,7 @@ func (p *Proxy) prefetchPlatforms(ctx context.Context, from *meta.Proxied, d met
 			return err
 		}
 		body, err := v.ManifestBody(d)
-		return cmp.Or(err, json.Unmarshal(body, &index))
+		return cmp.Or(err, meta.UnmarshalManifest(body, &index))
 	})
 	// Attestations are not scanned. Windows images are large, and often have layers that no scanner is allowed to fetch.
 	platforms := slices.DeleteFunc(index.Manifests, func(m ocispec.Descriptor) bool {

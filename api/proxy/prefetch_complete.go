@@ -3,7 +3,6 @@ package proxy
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"slices"
 	"time"
@@ -262,7 +261,7 @@ func (f *fetcher) unrequestedPlatforms(ctx context.Context, index meta.Digest) (
 // for the metadata.
 func indexEntries(v *meta.View, d meta.Digest) []ocispec.Descriptor {
 	var index ocispec.Index
-	if body, err := v.ManifestBody(d); err != nil || json.Unmarshal(body, &index) != nil {
+	if body, err := v.ManifestBody(d); err != nil || meta.UnmarshalManifest(body, &index) != nil {
 		return nil
 	}
 	return index.Manifests

@@ -3,6 +3,7 @@ package mirror
 import (
 	"cmp"
 	"context"
+	"crypto/sha256"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -69,7 +70,7 @@ func (t copyTarget) Manifest(ctx context.Context, repository string, d meta.Dige
 	has, err := t.lookup(ctx, repository, d.String())
 	listed := has.digest != ""
 	// If the remote lists referrers in a fallback tag, a copy may have been interrupted between the manifest and the tag.
-	if subject := outlineOf(m).subject(); listed && subject != "" {
+	if subject := subjectOf(m); listed && subject != "" {
 		var referrers []meta.Digest
 		referrers, err = t.Referrers(ctx, repository, subject)
 		listed = slices.Contains(referrers, d)
@@ -106,8 +107,8 @@ func (t copyTarget) Resolve(ctx context.Context, repository, tag string) (meta.D
 		return "", err
 	}
 	// Cosign rewrites the whole list for each signature. A superset overwrites nothing, and a subset is merely outdated.
-	adds := outlineOf(sourceManifest).contains(outlineOf(targetManifest))
-	lacks := outlineOf(targetManifest).contains(outlineOf(sourceManifest))
+	adds := containsLayers(sourceManifest, targetManifest)
+	lacks := containsLayers(targetManifest, sourceManifest)
 	if (adds && !lacks) || (adds == lacks && t.p.replaces(r, from, to)) {
 		return to.digest, nil
 	}
@@ -125,7 +126,7 @@ func (e rejectedAttachment) Unwrap() error { return e.error }
 func (t copyTarget) PutManifest(ctx context.Context, repository string, m transfer.Manifest, tag transfer.Tag) error {
 	err := t.putManifest(ctx, repository, m, tag)
 	rejected := errors.Is(err, remote.ErrRejected) || errors.Is(err, remote.ErrUnsupported)
-	if rejected && !t.p.rule.GetPull() && (tag.Name != "" || outlineOf(m).subject() != "") {
+	if rejected && !t.p.rule.GetPull() && (tag.Name != "" || subjectOf(m) != "") {
 		return rejectedAttachment{err}
 	}
 	return err
@@ -179,27 +180,39 @@ func (p *pair) lockSignatureTag(ctx context.Context, key taskKey) (unlock func()
 	}
 }
 
-// outline holds the fields of a manifest that this package reads.
-type outline struct {
-	Subject struct{ Digest string }
-	Layers  []any
-}
-
-func outlineOf(m transfer.Manifest) (o outline) {
-	_ = json.Unmarshal(m.Body, &o) // the copier validates manifests
-	return o
-}
-
-func (o outline) subject() meta.Digest {
-	d, _ := asDigest(o.Subject.Digest)
+// subjectOf returns the digest of a manifest's subject, or "".
+func subjectOf(m transfer.Manifest) meta.Digest {
+	var fields struct{ Subject struct{ Digest string } }
+	_ = json.Unmarshal(m.Body, &fields) // the copier validates manifests
+	d, _ := asDigest(fields.Subject.Digest)
 	return d
 }
 
-// contains reports whether o has every layer of part, including the annotations, in which cosign stores the signature.
-func (o outline) contains(part outline) bool {
-	has := make(map[string]bool, len(o.Layers))
-	for _, layer := range o.Layers {
-		has[fmt.Sprintf("%#v", layer)] = true // fmt sorts map keys
+// layerHash identifies a layer's descriptor, including the annotations, in which cosign stores the signature.
+type layerHash [sha256.Size]byte
+
+// UnmarshalJSON implements json.Unmarshaler. It ignores spacing and the order of keys, unless the descriptor is too large to decode.
+func (h *layerHash) UnmarshalJSON(encoded []byte) error {
+	var layer struct {
+		MediaType, Digest string
+		Annotations       map[string]string
 	}
-	return !slices.ContainsFunc(part.Layers, func(layer any) bool { return !has[fmt.Sprintf("%#v", layer)] })
+	if len(encoded) <= meta.MaxInlineBody && json.Unmarshal(encoded, &layer) == nil {
+		encoded = fmt.Appendf(nil, "%q", layer) // fmt sorts map keys
+	}
+	*h = sha256.Sum256(encoded)
+	return nil
+}
+
+// containsLayers reports whether whole has every layer of part. It returns false if either is unreadable.
+func containsLayers(whole, part transfer.Manifest) bool {
+	var present, wanted struct{ Layers []layerHash }
+	if meta.UnmarshalManifest(whole.Body, &present) != nil || meta.UnmarshalManifest(part.Body, &wanted) != nil {
+		return false
+	}
+	has := make(map[layerHash]bool, len(present.Layers))
+	for _, layer := range present.Layers {
+		has[layer] = true
+	}
+	return !slices.ContainsFunc(wanted.Layers, func(layer layerHash) bool { return !has[layer] })
 }

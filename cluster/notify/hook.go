@@ -246,7 +246,7 @@ func references(v *meta.View, d meta.Digest) (all []v1.Descriptor) {
 		Config            *v1.Descriptor
 		Layers, Manifests []v1.Descriptor
 	}
-	if body, err := v.ManifestBody(d); err != nil || json.Unmarshal(body, &manifest) != nil {
+	if body, err := v.ManifestBody(d); err != nil || meta.UnmarshalManifest(body, &manifest) != nil {
 		return nil
 	}
 	if manifest.Config != nil {

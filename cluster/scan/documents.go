@@ -2,7 +2,6 @@ package scan
 
 import (
 	"cmp"
-	"encoding/json"
 	"fmt"
 	"math"
 	"slices"
@@ -121,7 +120,7 @@ type manifest struct{ Layers, Manifests []ocispec.Descriptor }
 // attached openly.
 func manifestOf(v *meta.View, d meta.Digest) (m manifest, err error) {
 	body, err := v.ManifestBody(d)
-	if err != nil || json.Unmarshal(body, &m) != nil {
+	if err != nil || meta.UnmarshalManifest(body, &m) != nil {
 		return manifest{}, ignoreNotFound(err)
 	}
 	return m, nil

@@ -122,7 +122,7 @@ func (ic *imageCopy) readAt(ctx context.Context, reader Reader, repository strin
 	return parse(got)
 }
 
-// largeParsing lets the process parse one large manifest at a time. That can take 20 times the manifest's size, and each of many
+// largeParsing lets parseFacts parse one large manifest at a time. That can take 20 times the manifest's size, and each of many
 // mirrors copies several images at once.
 var largeParsing sync.Mutex
 

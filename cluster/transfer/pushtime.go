@@ -69,9 +69,11 @@ func creationTime(ctx context.Context, from Source, repository string, m Manifes
 	if parseErr != nil {
 		return 0, nil // an invalid manifest has no date
 	}
-	var doc struct{ Config v1.Descriptor }
+	var doc struct {
+		Config struct{ MediaType, Digest string }
+	}
 	_ = json.Unmarshal(m.Body, &doc) // An unreadable field has no date.
-	if d, parseErr := meta.ParseDigest(doc.Config.Digest.String()); parseErr == nil && meta.IsImageType(doc.Config.MediaType) {
+	if d, parseErr := meta.ParseDigest(doc.Config.Digest); parseErr == nil && meta.IsImageType(doc.Config.MediaType) {
 		created, err = configTime(ctx, from, repository, d)
 	}
 	for i := 0; withPlatforms && i < min(len(facts.Children), maxPlatformsRead) && created == 0 && !Passing(err); i++ {

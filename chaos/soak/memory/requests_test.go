@@ -89,6 +89,8 @@ func (s *site) testManifests(t *testing.T) {
 	s.flood(t, "push many annotations", http.StatusCreated, put("team/many", annotations(maxManifest)))
 	s.flood(t, "push inline", http.StatusCreated, put("team/inline", annotations(maxInline)))
 	s.flood(t, "push nested", http.StatusCreated, put("team/nested", `"x":[`+repeat(maxManifest, `{"":{"":{"":0}}}`)+"]"))
+	placeholder := fmt.Sprintf(`"x":%q,"Layers":[%s]`, harness.DigestOf([]byte("{}")), repeat(maxManifest, "0"))
+	s.flood(t, "push unvalidated layers", http.StatusCreated, put("team/unvalidated", placeholder))
 	s.flood(t, "push invalid", http.StatusBadRequest, put("team/invalid", `"manifests":[`+repeat(maxManifest, "0")+"]"))
 
 	// Foreign layers need not exist, and each is a reference in the Raft command and a row in Apply.
