@@ -2,11 +2,13 @@ package admin
 
 import (
 	"context"
+	"errors"
 	"net/http"
 	"time"
 
 	"connectrpc.com/connect"
 
+	"github.com/pontoon-registry/pontoon/api/internal/budget"
 	"github.com/pontoon-registry/pontoon/meta"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
@@ -105,6 +107,9 @@ func (i interceptor) runCall(ctx context.Context, procedure string, timeout time
 		return toConnectError(err)
 	}
 	if err := call(ctx); err != nil {
+		if cause := context.Cause(ctx); errors.Is(cause, budget.ErrExhausted) {
+			return connect.NewError(connect.CodeResourceExhausted, cause)
+		}
 		if isAnonymous(ctx) {
 			err = hideUsersInError(err)
 		}

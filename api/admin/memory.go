@@ -17,11 +17,13 @@ import (
 )
 
 const (
+	// BusyHeader marks the response to a call that was rejected for lack of memory before it ran. Any such call is safe to retry.
+	BusyHeader = "Pontoon-Busy"
 	// pageCost is reserved before a listing runs, in bytes, because the size of its result is not known yet.
 	pageCost = 2 << 20
 	// responseCost is the memory for each byte of an encoded response, including the message.
 	responseCost = 3
-	// streamHoldTime is how long a stream with a large request may keep memory that other requests need. Some streams never end.
+	// streamHoldTime is how long a stream may keep memory that other requests need. Some streams never end.
 	streamHoldTime = time.Minute
 	// drainTimeout limits the time for discarding the body of a rejected request.
 	drainTimeout = 10 * time.Second
@@ -37,6 +39,9 @@ func withMemoryBudget(b budget.Budget, maxBytes int, next http.Handler) http.Han
 			return
 		}
 		request, response := b.AdminRequests.Reserve(), b.AdminResponses.Reserve()
+		if method.IsStreamingServer() {
+			response = b.AdminStreams.Reserve()
+		}
 		if isAnonymous(r.Context()) { // visitors must not delay operators
 			response = b.Listings.Reserve()
 		}
@@ -51,11 +56,13 @@ func withMemoryBudget(b budget.Budget, maxBytes int, next http.Handler) http.Han
 			rejectUndecoded(w, r, err)
 			return
 		}
-		ctx, cancel := context.WithCancel(r.Context())
-		defer cancel()
+		ctx, cancel := context.WithCancelCause(r.Context())
+		defer cancel(nil)
 		if method.IsStreamingServer() {
-			stop := request.AbortIfNeeded(streamHoldTime, cancel)
-			defer stop()
+			abort := func() { cancel(budget.ErrExhausted) }
+			stopRequest, stopResponse := request.AbortIfNeeded(streamHoldTime, abort), response.AbortIfNeeded(streamHoldTime, abort)
+			defer stopRequest()
+			defer stopResponse()
 		}
 		w = budgetedWriter{ResponseWriter: w, memory: &request}
 		w = budgetedWriter{ResponseWriter: w, memory: &response, byteCost: responseCost}
@@ -67,9 +74,11 @@ func withMemoryBudget(b budget.Budget, maxBytes int, next http.Handler) http.Han
 func rejectUndecoded(w http.ResponseWriter, r *http.Request, err error) {
 	if errors.Is(err, budget.ErrExhausted) {
 		w.Header().Set("Retry-After", budget.RetryAfter)
+		w.Header().Set(BusyHeader, "memory")
 		err = connect.NewError(connect.CodeResourceExhausted, err)
 	}
 	if connect.CodeOf(err) == connect.CodeResourceExhausted && r.ProtoMajor == 1 {
+		w.Header().Set("Connection", "close") // an aborted read cancels the context of all later requests on the connection
 		drain(w, r)
 	}
 	_ = connect.NewErrorWriter().Write(w, r, toConnectError(err)) // fails only if the client has disconnected
@@ -90,14 +99,16 @@ func descriptorOf(procedure string) protoreflect.MethodDescriptor {
 	return method
 }
 
-// isListing reports whether a small request to a method can have a large result. That includes all unary reads.
+// isListing reports whether a method reserves pageCost: lists, searches, exports, and unary methods that are named Get or declared free of
+// side effects. The results of other methods, such as PlanRetention and DownloadSbom, count only while they are sent.
 func isListing(method protoreflect.MethodDescriptor) bool {
 	name := string(method.Name())
 	if strings.HasPrefix(name, "List") || strings.HasPrefix(name, "Search") || strings.HasPrefix(name, "Export") {
 		return true
 	}
 	options, _ := method.Options().(*descriptorpb.MethodOptions)
-	return !method.IsStreamingServer() && options.GetIdempotencyLevel() == descriptorpb.MethodOptions_NO_SIDE_EFFECTS
+	isRead := strings.HasPrefix(name, "Get") || options.GetIdempotencyLevel() == descriptorpb.MethodOptions_NO_SIDE_EFFECTS
+	return isRead && !method.IsStreamingServer()
 }
 
 // budgetedWriter writes a response through a reservation, so that a slow client cannot keep that memory.

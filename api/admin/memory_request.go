@@ -45,7 +45,7 @@ func bufferRequest(
 		if err != nil {
 			return nil, invalid(metav1.Noun_NOUN_UNSPECIFIED, "decompress the request: %v", err)
 		}
-		message, err = readMessage(memory.Reader(r.Context(), plain), maxBytes)
+		message, err = readMessage(memory.Reader(r.Context(), plain, nil), maxBytes)
 		if err != nil {
 			return nil, err
 		}

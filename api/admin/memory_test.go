@@ -55,6 +55,7 @@ func TestCallsReserveMemoryBeforeDecoding(t *testing.T) {
 			"status":       {rawCall(adminv1connect.StatusServiceGetStatusProcedure, "json", "{}"), "served"},
 			"lock":         {rawCall(adminv1connect.LockServiceRenewLockProcedure, "json", `{"name":"a"}`), "served"},
 			"listing":      {rawCall(adminv1connect.RepositoryServiceListTagsProcedure, "json", "{}"), exhausted},
+			"get":          {rawCall(adminv1connect.AuditServiceGetAuditRetentionProcedure, "json", "{}"), exhausted},
 			"long":         {rawCall(apply, "json", strings.Repeat(" ", 1<<20)), exhausted},
 			"JSON":         {rawCall(apply, "json", `{"objects":[`+strings.Repeat("{},", 2000)+"{}]}"), exhausted},
 			"protobuf":     {rawCall(apply, "proto", objects), exhausted},
@@ -93,10 +94,15 @@ func TestEndlessStreamCannotKeepMemory(t *testing.T) {
 		var stream sync.WaitGroup
 		defer stream.Wait()
 		stream.Go(func() { h.ServeHTTP(httptest.NewRecorder(), large) })
-		time.Sleep(streamHoldTime)
-		other := b.AdminRequests.Reserve()
-		if err := other.Grow(t.Context(), 1<<20); err != nil {
-			t.Error(err)
+		search := rawCall(adminv1connect.AuditServiceSearchAuditProcedure, "connect+json", enveloped(0, "{}"))
+		stream.Go(func() { h.ServeHTTP(httptest.NewRecorder(), search) })
+		synctest.Wait()
+		for i, pool := range []*budget.Pool{b.AdminResponses, b.AdminRequests, b.AdminStreams} { // unary reads need not wait
+			other := pool.Reserve()
+			if err := other.Grow(t.Context(), 1<<20); err != nil {
+				t.Errorf("pool %d: %v", i, err)
+			}
+			time.Sleep(streamHoldTime)
 		}
 	})
 }

@@ -7,8 +7,8 @@
 // # Guarantees
 //
 //   - A wait ends after [Longest], and early enough before its context's deadline that the command can still be proposed.
-//   - A waiter holds no resource except its slot in a [Room]. If no slot is free, the caller gets KIND_PENDING
-//     immediately.
+//   - A waiter holds a slot in a [Room] and the memory of its request, but no lock or View. If no slot is free, the caller
+//     gets KIND_PENDING immediately.
 //   - Requests for verifications and scans are stored in the replicated state, so they survive a change of leader.
 //   - Polling writes nothing to the Raft log. A command is proposed at most three times, and a verification or scan that
 //     has already been requested is not requested again.

@@ -11,8 +11,8 @@
 //   - HEAD of a blob or manifest makes no storage call. Memory use does not grow with layer size (BLOB-1). A manifest has
 //     at most meta.MaxManifest bytes.
 //   - Manifests and lists reserve their memory from Config.Memory, after authorization. A request that gets none ends with 429.
-//   - A slow push is never interrupted while it makes progress. A body that is idle for Config.IdleTimeout is, after the
-//     received bytes are saved.
+//   - A slow blob upload is never interrupted while it makes progress. A body that is idle for Config.IdleTimeout is, after the
+//     received bytes are saved. A slow push of a large manifest ends with 429 if other requests need its memory.
 //   - Content whose existence was confirmed to a caller who may push is kept for the grace period (GC-8).
 //   - Every pull is recorded in the metadata, or else the loss of pulls is (see Handler.Run).
 //   - An upload that exceeds a quota is cancelled, before its body is read if its length is known and above 64 KiB.

@@ -47,6 +47,7 @@ func (c *call) putManifest() error {
 		return missingContent(err)
 	}
 	caller := c.caller(meta.ActorOf(c.identity))
+	caller.BeforeWait = m.shrinkReservation
 	if caller.Envelope.PushTime, err = c.claimedPushTime(); err != nil {
 		return err
 	}

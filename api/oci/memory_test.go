@@ -6,6 +6,7 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
+	"runtime"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -13,6 +14,7 @@ import (
 	"github.com/pontoon-registry/pontoon/api/internal/budget"
 	"github.com/pontoon-registry/pontoon/blobs/mem"
 	"github.com/pontoon-registry/pontoon/meta"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
 // annotatedReferrer returns a referrer of the digest of subject.
@@ -116,5 +118,41 @@ func checkSummary(r *rig, repository, digest string) {
 	})
 	if err != nil {
 		r.t.Fatal(err)
+	}
+}
+
+func TestPlaceholderCheckDoesNotDecodeEmptyDescriptors(t *testing.T) {
+	body := fmt.Appendf(nil, `{"x":%q,"Layers":[{}%s]}`, sha([]byte("{}")), strings.Repeat(",{}", 200_000))
+	var before, after runtime.MemStats
+	runtime.ReadMemStats(&before)
+	isPlaceholder(body)
+	runtime.ReadMemStats(&after)
+	if allocated := after.TotalAlloc - before.TotalAlloc; allocated > 20<<20 {
+		t.Errorf("allocated %d bytes", allocated)
+	}
+}
+
+func TestWaitForPolicyReleasesParsingMemory(t *testing.T) {
+	for method, values := range map[string]int{"PUT": 30_000, "GET": 60_000} {
+		b := budget.New(5 << 20)
+		r := newRig(t, func(c *Config) { c.Memory = b })
+		image := fmt.Appendf(nil, `{"x":[0%s],%s`, strings.Repeat(",0", values), r.runnable("")[1:])
+		r.putManifest("a", "dev", image)
+		r.ledger.reject = func(c *metav1.Command) error {
+			if c.GetWantExaminations() != nil {
+				if s := b.Stats(); s[0].Reserved > 0 || s[1].Reserved > 1<<20 {
+					t.Errorf("%s waits with %+v", method, s[:2])
+				}
+				r.scanned(image)
+			}
+			return nil
+		}
+		r.setGate(0, &metav1.Gate{DenyUnscanned: true})
+		if method == "PUT" {
+			r.putManifest("a", "prod", image)
+			continue
+		}
+		r.pullOnly()
+		r.want(r.do("GET", "/v2/a/manifests/dev", nil), http.StatusOK)
 	}
 }

@@ -53,7 +53,16 @@ func (c *call) enforcePolicy(info *manifestInfo) (err error) {
 	}
 	err = c.policyDenial(info.policy)
 	if meta.KindOf(err) == metav1.Kind_KIND_PENDING && info.policy.FailClosed {
+		// Only the body stays reserved between evaluations.
+		bodySize := int64(len(info.body))
+		parsingCost := max(c.memory.Size()-bodySize, 0)
+		c.memory.Resize(bodySize)
+		c.memory.DisableWaiting()
 		err = c.heldPulls.Until(c.r.Context(), c.Ledger, err, func(v *meta.View) error {
+			if err := c.memory.Grow(c.r.Context(), parsingCost); err != nil {
+				return c.policyDenial(info.policy) // still pending, so the next poll retries
+			}
+			defer c.memory.Resize(bodySize)
 			if err := evaluate(v); err != nil {
 				return err
 			}

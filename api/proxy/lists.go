@@ -68,12 +68,12 @@ var errTooManyTags = errors.New("too many tags")
 
 // listTags reads all pages of the upstream's tag list.
 func (f *fetcher) listTags(ctx context.Context) (tags []string, _ error) {
-	client, release := f.listClient(ctx)
+	ctx, client, release := f.listClient(ctx)
 	defer release()
 	for tag, err := range client.Tags(ctx, f.from.Upstream) {
 		switch {
 		case err != nil:
-			return nil, err
+			return nil, cmp.Or(context.Cause(ctx), err)
 		case len(tags) == maxTags:
 			return nil, errTooManyTags
 		case meta.ParseTag(tag) == nil:
@@ -103,15 +103,18 @@ func (p *Proxy) Referrers(ctx context.Context, from *meta.Proxied, subject meta.
 
 // listReferrers reads all pages of the upstream's list of referrers.
 func (f *fetcher) listReferrers(ctx context.Context, subject meta.Digest) ([]ocispec.Descriptor, error) {
-	client, release := f.listClient(ctx)
+	ctx, client, release := f.listClient(ctx)
 	defer release()
 	all, err := client.Referrers(ctx, f.from.Upstream, godigest.Digest(subject.String()))
+	if err != nil {
+		return nil, cmp.Or(context.Cause(ctx), err)
+	}
 	all = slices.DeleteFunc(all, func(d ocispec.Descriptor) bool {
 		_, err := meta.ParseDigest(d.Digest.String())
 		return err != nil
 	})
 	slices.SortFunc(all, func(a, b ocispec.Descriptor) int { return cmp.Compare(a.Digest, b.Digest) })
-	return all, err
+	return all, nil
 }
 
 // weighReferrers estimates the memory of a referrers list, in units of one long tag.

@@ -171,9 +171,9 @@ func (f *fetcher) resolve(ctx context.Context, tag string) (meta.Digest, error) 
 
 // headManifest sends a HEAD request for a tag or digest.
 func (f *fetcher) headManifest(ctx context.Context, reference string) (ocispec.Descriptor, error) {
-	client, release := f.manifestClient(ctx)
+	readCtx, client, release := f.manifestClient(ctx)
 	defer release()
-	head, err := client.HeadManifest(ctx, f.from.Upstream, reference)
+	head, err := client.HeadManifest(readCtx, f.from.Upstream, reference)
 	if strings.Contains(reference, ":") {
 		return head, f.upstreamError(ctx, metav1.Noun_NOUN_MANIFEST, "manifest "+reference, err)
 	}
@@ -317,9 +317,9 @@ func (p *Proxy) manifest(ctx context.Context, from *meta.Proxied, d meta.Digest)
 
 func (f *fetcher) fetchManifest(ctx context.Context, d meta.Digest) error {
 	item := "manifest " + d.String()
-	client, release := f.manifestClient(ctx)
+	readCtx, client, release := f.manifestClient(ctx)
 	defer release()
-	got, err := f.getManifest(ctx, client, d)
+	got, err := f.getManifest(readCtx, client, d)
 	if err := f.upstreamError(ctx, metav1.Noun_NOUN_MANIFEST, item, err); err != nil {
 		return err
 	}

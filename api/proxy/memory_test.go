@@ -3,6 +3,7 @@ package proxy_test
 import (
 	"fmt"
 	"net/http"
+	"sync"
 	"testing"
 	"time"
 
@@ -34,4 +35,29 @@ func TestFetchesReserveMemory(t *testing.T) {
 			w.equal("reserved bytes of "+s.Pool, s.Reserved, int64(0))
 		}
 	}, func(w *testCluster) { w.memory = budget.New(5 << 20) })
+}
+
+func TestSlowUpstreamCannotKeepMemory(t *testing.T) {
+	for _, path := range []string{"app/tags/list", "paged/tags/list", fmt.Sprintf("app/manifests/sha256:%064d", 0)} {
+		run(t, func(w *testCluster) {
+			w.up.Fail(http.MethodGet, path, 0, func(out http.ResponseWriter, r *http.Request, _ http.Handler) {
+				if !r.URL.Query().Has("last") {
+					out.Header().Set("Link", `</v2/`+path+`?last=a>; rel="next"`)
+					fmt.Fprintf(out, `{"tags":["a"]%999999s}`, "")
+					if path == "paged/tags/list" {
+						return
+					}
+				}
+				<-r.Context().Done()
+			})
+			var request sync.WaitGroup
+			defer request.Wait()
+			request.Go(func() { w.nodes[0].want(http.StatusTooManyRequests, http.MethodGet, "hub/"+path) })
+			time.Sleep(time.Second)
+			for _, pool := range []*budget.Pool{w.memory.Listings, w.memory.LargeManifests} {
+				other := pool.Reserve()
+				w.must(other.Grow(w.Context(), 1<<20))
+			}
+		}, func(w *testCluster) { w.memory = budget.New(5 << 20) })
+	}
 }

@@ -1,6 +1,7 @@
 package push
 
 import (
+	"cmp"
 	"context"
 	"strings"
 
@@ -70,13 +71,22 @@ func (r *Repository) Put(ctx context.Context, m *Manifest, tags []string, condit
 		err = r.putLarge(ctx, m, cmd)
 	} else {
 		put.Body = m.Body
-		_, err = r.waiting.Propose(ctx, r.cfg.Ledger, cmd, r.proposeAfterCopies)
+		_, err = r.waiting.Propose(ctx, r.cfg.Ledger, cmd, r.proposeManifest)
 		r.releaseIfOverQuota(ctx, err)
 	}
 	if err == nil {
 		r.cfg.Metrics.Pushed("manifests")
 	}
 	return err
+}
+
+// proposeManifest proposes a command, and calls Caller.BeforeWait if a policy's result is pending.
+func (r *Repository) proposeManifest(ctx context.Context, cmd *metav1.Command) (*metav1.Result, error) {
+	result, err := r.proposeAfterCopies(ctx, cmd)
+	if meta.KindOf(err) == metav1.Kind_KIND_PENDING && r.caller.BeforeWait != nil {
+		return nil, cmp.Or(r.caller.BeforeWait(), err)
+	}
+	return result, err
 }
 
 // putLarge stores a body that is too large for the Raft log as an upload, which the manifest's command commits.
@@ -104,11 +114,11 @@ func (r *Repository) putLarge(ctx context.Context, m *Manifest, cmd *metav1.Comm
 		if err := a.proposeCommit(ctx, commit); err != nil {
 			return a.endPrivate(ctx, err)
 		}
-		_, err = r.waiting.Propose(ctx, r.cfg.Ledger, cmd, r.proposeAfterCopies)
+		_, err = r.waiting.Propose(ctx, r.cfg.Ledger, cmd, r.proposeManifest)
 		r.releaseIfOverQuota(ctx, err)
 		return err
 	}
-	_, err = r.waiting.Propose(ctx, r.cfg.Ledger, cmd, r.proposeAfterCopies)
+	_, err = r.waiting.Propose(ctx, r.cfg.Ledger, cmd, r.proposeManifest)
 	return a.endPrivate(ctx, a.cancelIfOverQuota(ctx, err, commit.GetKey()))
 }
 

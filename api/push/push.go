@@ -70,6 +70,8 @@ type Caller struct {
 	Wrap func(*metav1.Command) *metav1.Command
 	// Applied, if not nil, is called with the result of each accepted command.
 	Applied func(*metav1.Result)
+	// BeforeWait, if not nil, is called before a manifest waits for a policy. An error ends the push.
+	BeforeWait func() error
 }
 
 // Repository pushes to one repository for one caller. It is safe for concurrent use if the Caller's functions are.

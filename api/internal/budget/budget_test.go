@@ -61,13 +61,16 @@ func TestWaitsAreLimited(t *testing.T) {
 			t.Errorf("a cancelled request got %v", err)
 		}
 		_, err := io.ReadAll(r.Body(httptest.NewRecorder(), &http.Request{ProtoMajor: 2}, strings.NewReader("x")))
-		if !errors.Is(err, ErrExhausted) || time.Since(started) != 0 {
+		if !errors.Is(err, ErrExhausted) || time.Since(started) != 2*time.Second {
 			t.Errorf("an HTTP/2 body got %v after %v", err, time.Since(started))
 		}
 		for range 2 {
 			if err := r.Grow(t.Context(), 1); !errors.Is(err, ErrExhausted) || time.Since(started) != maxWait {
 				t.Errorf("got %v after %v", err, time.Since(started))
 			}
+		}
+		if err := r.MoveTo(t.Context(), newPool(mib)); err != nil || r.waited != maxWait {
+			t.Errorf("after a move, the wait so far is %v: %v", r.waited, err)
 		}
 	})
 }
@@ -79,12 +82,12 @@ func (pipeWriter) Header() http.Header { return nil }
 func (pipeWriter) WriteHeader(int)     {}
 
 func TestSlowClientIsDisconnectedOnlyIfOthersWait(t *testing.T) {
-	for name, transfer := range map[string]func(*Reservation, pipeWriter) error{
-		"trickles its body": func(r *Reservation, w pipeWriter) error {
+	for want, transfer := range map[error]func(*Reservation, pipeWriter) error{
+		ErrExhausted: func(r *Reservation, w pipeWriter) error {
 			_, err := io.ReadAll(r.Body(w, &http.Request{}, w))
 			return err
 		},
-		"does not read": func(r *Reservation, w pipeWriter) error {
+		os.ErrDeadlineExceeded: func(r *Reservation, w pipeWriter) error {
 			_, err := r.Send(w, []byte("response"))
 			return err
 		},
@@ -109,11 +112,11 @@ func TestSlowClientIsDisconnectedOnlyIfOthersWait(t *testing.T) {
 			})
 			time.Sleep(time.Minute)
 			if len(result) > 0 {
-				t.Fatalf("a client that %s was disconnected without need", name)
+				t.Fatalf("a client was disconnected without need: %v", <-result)
 			}
 			reserve(t, p, mib)
-			if err := <-result; !errors.Is(err, os.ErrDeadlineExceeded) {
-				t.Errorf("a client that %s got %v", name, err)
+			if err := <-result; !errors.Is(err, want) {
+				t.Errorf("got %v, want %v", err, want)
 			}
 		})
 	}

@@ -16,7 +16,7 @@ const (
 	Allowance = 128 << 10
 	// RetryAfter is the value of the Retry-After header for ErrExhausted.
 	RetryAfter = "2"
-	// maxWait limits the total wait of a reservation. It is below containerd's response header timeout of 30 seconds.
+	// maxWait limits the total wait of a reservation. A request with several reservations can wait that long for each.
 	maxWait = 10 * time.Second
 	// maxWaiting limits the queue of a pool.
 	maxWaiting = 1024

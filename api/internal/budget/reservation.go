@@ -16,7 +16,7 @@ type Reservation struct {
 // Reserve returns an empty reservation. The caller must release it.
 func (p *Pool) Reserve() Reservation { return Reservation{pool: p} }
 
-// Grow reserves n more bytes. If it fails, it returns ErrExhausted or context.Canceled. Do not call it in a View.
+// Grow reserves n more bytes. If it fails, it returns ErrExhausted or context.Canceled. It must not wait in a View.
 func (r *Reservation) Grow(ctx context.Context, n int64) error {
 	return r.grow(ctx, n, maxWait-r.waited)
 }
@@ -65,7 +65,7 @@ func (r *Reservation) MoveTo(ctx context.Context, p *Pool) error {
 	if r.pool == p {
 		return nil
 	}
-	moved := p.Reserve()
+	moved := Reservation{pool: p, waited: r.waited, clientDelay: r.clientDelay}
 	if err := moved.Grow(ctx, r.size); err != nil {
 		return err
 	}

@@ -10,11 +10,14 @@ import (
 const (
 	// maxClientDelay is how long the reads and writes of a request may take in total, if other requests need its memory.
 	maxClientDelay = 5 * time.Second
+	// maxMultiplexedWait is like maxWait for an HTTP/2 body. An unread body fills the flow control window and blocks all uploads on
+	// its connection, so this is well below maxClientDelay.
+	maxMultiplexedWait = 2 * time.Second
 	// ReadCost is the memory for each byte that io.ReadAll returns.
 	ReadCost = 2
 )
 
-// transfer is a read from a client, a write to it, or a stream.
+// transfer is a read from a client or an upstream, a write to a client, or a stream.
 type transfer struct {
 	slowAt time.Time
 	abort  func()
@@ -47,22 +50,25 @@ func (r *Reservation) AbortIfNeeded(delay time.Duration, abort func()) (stop fun
 	}
 }
 
-// watch lets waiting requests abort a slow read or write, until stop is called.
-func (r *Reservation) watch(setDeadline func(time.Time) error) (stop func()) {
+// AbortIfSlow is AbortIfNeeded for a wait for a client or an upstream. All such waits of a request share maxClientDelay.
+func (r *Reservation) AbortIfSlow(abort func()) (stop func()) {
 	started := time.Now()
-	done := r.AbortIfNeeded(maxClientDelay-r.clientDelay, func() {
-		_ = setDeadline(time.Unix(1, 0)) // only the console's calls lack deadlines, and they have a timeout
-	})
+	done := r.AbortIfNeeded(maxClientDelay-r.clientDelay, abort)
 	return func() {
 		done()
 		r.clientDelay += time.Since(started)
 	}
 }
 
+// expire returns a function that aborts a read or write.
+func expire(setDeadline func(time.Time) error) func() {
+	return func() { _ = setDeadline(time.Unix(1, 0)) } // only the console's calls lack deadlines, and they have a timeout
+}
+
 // Send writes to a client, which is disconnected if it is slow and other requests need the memory.
 func (r *Reservation) Send(w http.ResponseWriter, data []byte) (int, error) {
 	if r.counted(r.size) > 0 {
-		stop := r.watch(http.NewResponseController(w).SetWriteDeadline)
+		stop := r.AbortIfSlow(expire(http.NewResponseController(w).SetWriteDeadline))
 		defer stop()
 	}
 	return w.Write(data)
@@ -72,48 +78,57 @@ func (r *Reservation) Send(w http.ResponseWriter, data []byte) (int, error) {
 func (r *Reservation) Flush(w http.ResponseWriter) error {
 	client := http.NewResponseController(w)
 	if r.counted(r.size) > 0 {
-		stop := r.watch(client.SetWriteDeadline)
+		stop := r.AbortIfSlow(expire(client.SetWriteDeadline))
 		defer stop()
 	}
 	return client.Flush()
 }
 
-// Reader returns a reader that reserves ReadCost bytes for each byte of src. Its reads fail like Grow.
-func (r *Reservation) Reader(ctx context.Context, src io.Reader) io.Reader {
-	return &reader{ctx: ctx, memory: r, src: src}
+// Reader returns a reader that reserves ReadCost bytes for each byte of src. Its reads fail like Grow. If src is slow and other requests
+// need the memory, they call abort, and the read returns ErrExhausted. abort is nil if src never blocks.
+func (r *Reservation) Reader(ctx context.Context, src io.Reader, abort func()) io.Reader {
+	return &reader{ctx: ctx, memory: r, src: src, abort: abort}
 }
 
-// Body is like Reader for the body of req, which src reads. It disconnects slow clients as Send does. With HTTP/2 it does not wait
-// for memory, because an unread body fills the flow control window and blocks all uploads on its connection.
+// Body is like Reader for the body of req, which src reads.
 func (r *Reservation) Body(w http.ResponseWriter, req *http.Request, src io.Reader) io.Reader {
-	return &reader{ctx: req.Context(), memory: r, src: src, client: w, multiplexed: req.ProtoMajor == 2}
+	abort := expire(http.NewResponseController(w).SetReadDeadline)
+	return &reader{ctx: req.Context(), memory: r, src: src, abort: abort, multiplexed: req.ProtoMajor == 2}
 }
 
 type reader struct {
-	ctx    context.Context
-	memory *Reservation
-	src    io.Reader
-	// client is nil unless src is a request body.
-	client      http.ResponseWriter
+	ctx         context.Context
+	memory      *Reservation
+	src         io.Reader
+	abort       func()
 	multiplexed bool
 }
 
 func (r *reader) Read(p []byte) (int, error) {
 	n, err := r.readSource(p)
-	timeout := maxWait - r.memory.waited
+	limit := maxWait
 	if r.multiplexed {
-		timeout = 0
+		limit = maxMultiplexedWait
 	}
-	if err := r.memory.grow(r.ctx, ReadCost*int64(n), timeout); err != nil {
+	if err := r.memory.grow(r.ctx, ReadCost*int64(n), limit-r.memory.waited); err != nil {
 		return 0, err
 	}
 	return n, err
 }
 
 func (r *reader) readSource(p []byte) (int, error) {
-	if r.client != nil && r.memory.counted(r.memory.size) > 0 {
-		stop := r.memory.watch(http.NewResponseController(r.client).SetReadDeadline)
-		defer stop()
+	if r.abort == nil || r.memory.counted(r.memory.size) == 0 {
+		return r.src.Read(p)
 	}
-	return r.src.Read(p)
+	aborted := false // guarded by the pool's mutex until stop returns
+	stop := r.memory.AbortIfSlow(func() {
+		aborted = true
+		r.abort()
+	})
+	n, err := r.src.Read(p)
+	stop()
+	if aborted {
+		return 0, ErrExhausted
+	}
+	return n, err
 }

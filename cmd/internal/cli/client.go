@@ -56,7 +56,7 @@ func (s service[C]) dial(ctx context.Context, a *app) (client C, err error) {
 	if client, ok := conn.client.(C); ok {
 		return client, nil
 	}
-	return s.newClient(remote.CheckNodeVersion(conn.http), conn.url, s.options...), nil
+	return s.newClient(remote.CheckNodeVersion(busyRetrier{conn.http}), conn.url, s.options...), nil
 }
 
 // dialError marks an error that occurred before a request was sent.
