@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"net"
-	"net/http"
 	"net/url"
 	"strings"
 	"testing"
@@ -26,7 +25,7 @@ func openWithHosts(t *testing.T, server blobstest.S3Server, hosts map[string]str
 	c := configFor(server, Config{MaxAttempts: 1})
 	c.RegionEndpoint, c.ForcePathStyle = "http://minio:"+u.Port(), false
 	s := open(t, c)
-	s.httpClient.Transport.(*http.Transport).DialContext = func(ctx context.Context, network, address string) (net.Conn, error) {
+	s.httpClient.Transport.(closingTransport).DialContext = func(ctx context.Context, network, address string) (net.Conn, error) {
 		name, port, _ := net.SplitHostPort(address)
 		switch to, known := hosts[name]; {
 		case !known:

@@ -34,13 +34,13 @@ func newClient(ctx context.Context, c Config) (*s3.Client, *http.Client, error) 
 		return nil, nil, err
 	}
 	httpClient := &http.Client{
-		Transport: transport,
+		Transport: closingTransport{transport},
 		// The SDK must see redirects, which indicate that the bucket is in another region.
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}
 	shared := aws.Config{Region: c.Region, Credentials: aws.AnonymousCredentials{}}
 	if c.Authorize != nil {
-		httpClient.Transport = c.Authorize(transport)
+		httpClient.Transport = c.Authorize(httpClient.Transport)
 	} else if shared, err = loadAWSConfig(ctx, c); err != nil {
 		return nil, nil, err
 	}

@@ -1,0 +1,21 @@
+package s3
+
+import "net/http"
+
+// closingTransport prevents the reuse of a connection on which a PUT has failed with 412. MinIO before October 2025 closes that
+// connection without notice (minio/minio#21651), and a conditional write that is sent on it cannot be retried.
+type closingTransport struct{ *http.Transport }
+
+// RoundTrip implements http.RoundTripper. It discards the body of such a response, because callers need only the status.
+func (t closingTransport) RoundTrip(req *http.Request) (*http.Response, error) {
+	res, err := t.Transport.RoundTrip(req)
+	if err != nil || req.Method != http.MethodPut || res.StatusCode != http.StatusPreconditionFailed || res.ProtoMajor != 1 {
+		return res, err
+	}
+	if res.ContentLength == 0 { // The connection is already back in the pool.
+		t.CloseIdleConnections()
+	}
+	_ = res.Body.Close() // Closing an unread body closes its connection.
+	res.Body, res.ContentLength = http.NoBody, 0
+	return res, nil
+}
