@@ -40,6 +40,8 @@ type Recovery struct {
 	Standing
 	// KeepVersion makes Recover leave an upgrade unfinalized, if the cluster's command version can record a recovery.
 	KeepVersion bool
+	// Taken is an incarnation that already has backups, or 0. Recover does not use its number.
+	Taken uint64
 	// Finalized is set if Recover has raised the command version.
 	Finalized bool
 	storage
@@ -123,6 +125,9 @@ func (r *Recovery) Recover(wall time.Time) error {
 	}
 	ident, err := r.dir.updateIdentity(func(i *identity) bool {
 		i.Incarnation = max(i.Incarnation, system.GetIncarnation()) + 1
+		if i.Incarnation == r.Taken {
+			i.Incarnation++
+		}
 		i.Departed, i.YieldedTo = nil, ""
 		return true
 	})

@@ -139,6 +139,15 @@ func (e *replayError) Error() string {
 
 func (e *replayError) Unwrap() error { return e.cause }
 
+// IntactThrough returns the last index that can be loaded despite an error of Load, and the damage after it. The index is 0
+// unless the error is in the log.
+func IntactThrough(err error) (index uint64, damage error) {
+	if broken := new(replayError); errors.As(err, &broken) {
+		return broken.lastGood, broken.cause
+	}
+	return 0, err
+}
+
 func (l *loader) reportProgress() {
 	if l.progress != nil {
 		l.progress(l.status)

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -24,27 +25,28 @@ func newClusterRecover(a *app) *cobra.Command {
 			"2. Run this command without --yes on each remaining node. It prints the node's log position and changes nothing.\n" +
 			"3. Choose the node with the highest last term. If terms are equal, choose the highest last index.\n" +
 			"4. On that node only, run this command with --yes, and start the node. It is now the only voter.\n" +
-			"   Its whole log is committed, including unacknowledged writes. Changes that only the lost nodes had are lost,\n" +
+			"   Its whole log is committed, including unacknowledged writes, and newer backups are replayed. Other changes are lost,\n" +
 			"   including revocations and changes to access rules: repeat the most recent ones.\n" +
 			"5. Empty the data directories of all other nodes and start them. They join as new nodes.\n\n" +
 			"Recovery increases the cluster's incarnation number, so an old member that returns is rejected.\n" +
 			"It also finalizes a pending upgrade, unless cluster.upgrade is manual.",
 		Example: "  pontoon cluster recover            # show the log position\n  pontoon cluster recover --yes      # on the chosen node",
 		Args:    exactArgs(0),
-		RunE: func(*cobra.Command, []string) error {
+		RunE: func(cmd *cobra.Command, _ []string) error {
 			c, err := config.Load(a.configPath, a.process.Host)
 			if err != nil {
 				return err
 			}
-			return a.recoverCluster(c.Cluster.DataDir, yes, c.Cluster.Upgrade == "manual")
+			return a.recoverCluster(cmd.Context(), c.Config, yes)
 		},
 	}
+	a.addIdentityFlag(cmd)
 	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "recover the cluster; without this flag, only show the log position")
 	return cmd
 }
 
-func (a *app) recoverCluster(dataDir string, yes, manualUpgrade bool) (err error) {
-	r, err := cluster.OpenRecovery(dataDir)
+func (a *app) recoverCluster(ctx context.Context, c *config.Config, yes bool) (err error) {
+	r, err := cluster.OpenRecovery(c.Cluster.DataDir)
 	if errors.Is(err, syscall.EWOULDBLOCK) { // a running node holds the lock of the data directory
 		err = fmt.Errorf("stop the node first: %w", err)
 	}
@@ -52,9 +54,13 @@ func (a *app) recoverCluster(dataDir string, yes, manualUpgrade bool) (err error
 		return &exitError{exitConflict, err}
 	}
 	defer func() { err = errors.Join(err, r.Close()) }()
-	before := r.Standing
-	r.KeepVersion = manualUpgrade
+	before, replayed := r.Standing, r.Standing
+	r.KeepVersion = c.Cluster.Upgrade == "manual"
 	if yes {
+		if err := a.replayBackups(ctx, c, r); err != nil {
+			return err
+		}
+		replayed = r.Standing
 		if err := r.Recover(time.Now()); err != nil {
 			return err
 		}
@@ -81,10 +87,13 @@ func (a *app) recoverCluster(dataDir string, yes, manualUpgrade bool) (err error
 			"last index. Run `pontoon cluster recover --yes` on that node only. See --help for details.\n")
 		return err
 	}
+	if replayed.Applied > before.Applied {
+		_, _ = fmt.Fprintf(a.out, "\nReplayed the backups up to entry %d.\n", replayed.Applied)
+	}
 	_, err = fmt.Fprintf(a.out, "\nRecovered: this node is the only voter, incarnation %d. "+
 		"Its log is committed up to entry %d, including unacknowledged writes.\n"+
 		"Start it. Then empty the data directories of all other nodes and start them: they join as new nodes.\n",
-		r.Incarnation, before.LastIndex)
+		r.Incarnation, replayed.LastIndex)
 	return err
 }
 

@@ -1,0 +1,108 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+
+	"github.com/pontoon-registry/pontoon/blobs"
+	"github.com/pontoon-registry/pontoon/cluster"
+	"github.com/pontoon-registry/pontoon/cluster/backup"
+	"github.com/pontoon-registry/pontoon/cmd/config"
+	"github.com/pontoon-registry/pontoon/cmd/internal/server"
+	"github.com/pontoon-registry/pontoon/meta/kv"
+)
+
+// replayBackups adds the changes that only the backups have to the node. It warns of backups that it cannot use.
+func (a *app) replayBackups(ctx context.Context, c *config.Config, r *cluster.Recovery) error {
+	err := a.replayLocation(ctx, c, r)
+	if errors.Is(err, cluster.ErrNotReplayed) && c.Replica.Configured() {
+		_, _ = fmt.Fprintf(a.err, "warning: %v; trying the replica\n", err)
+		err = a.replayReplica(ctx, c, r)
+	}
+	if !errors.Is(err, cluster.ErrNotReplayed) || ctx.Err() != nil {
+		return err
+	}
+	_, _ = fmt.Fprintf(a.err, "warning: %v\nThe backups may have pushes and revocations after entry %d. "+
+		"If you can fix the cause, repeat this command before you start the node.\n", err, r.LastIndex)
+	return nil
+}
+
+func notReplayed(err error) error { return fmt.Errorf("%w: %w", cluster.ErrNotReplayed, err) }
+
+func (a *app) replayReplica(ctx context.Context, c *config.Config, r *cluster.Recovery) error {
+	source, err := server.ReplicaAsPrimary(ctx, c, r.ClusterID)
+	if err != nil {
+		return notReplayed(fmt.Errorf("open the replica: %w", err))
+	}
+	return a.replayLocation(ctx, source, r)
+}
+
+// replayLocation replays the configured backup location. It does so even if backups are disabled, as they are in a drill.
+func (a *app) replayLocation(ctx context.Context, c *config.Config, r *cluster.Recovery) error {
+	if where := c.BackupLocation(); !where.IsBucket() {
+		if _, err := os.Stat(where.Filesystem.RootDirectory); err != nil { // Opening would create an unmounted directory.
+			return notReplayed(err)
+		}
+	}
+	keys, err := a.backupKeys(c.BackupEncryption)
+	if err != nil {
+		return notReplayed(err)
+	}
+	stored, err := server.OpenBackups(ctx, c)
+	if err != nil {
+		return notReplayed(err)
+	}
+	defer func() { _ = stored.Close() }() // nothing was written
+	err = a.replayArchive(ctx, a.warnOfPlain(keys).Archive(stored.Archive), r)
+	if errors.Is(err, backup.ErrNoSnapshot) && !c.Backup.Enabled {
+		return nil
+	}
+	return err
+}
+
+// replayArchive replays the backups of the node's incarnation, up to the first damaged entry.
+func (a *app) replayArchive(ctx context.Context, archive blobs.Archive, r *cluster.Recovery) error {
+	system, err := r.System()
+	if err != nil {
+		return notReplayed(err)
+	}
+	own := backup.Position{Incarnation: system.GetIncarnation(), Index: r.Applied}
+	last, err := backup.LastPosition(ctx, archive, r.ClusterID, own)
+	switch {
+	case err != nil:
+		return notReplayed(err)
+	case last.Incarnation > own.Incarnation:
+		r.Taken = last.Incarnation
+		_, _ = fmt.Fprintf(a.err, "warning: the cluster has already continued as incarnation %d, whose changes this recovery omits. "+
+			"To keep them, move the data directory aside and run `pontoon backup restore latest --cluster %s`\n", r.Taken, r.ClusterID)
+	case last.Index > 0 && last.Index <= own.Index:
+		return nil
+	}
+	var target backup.Target
+	load := func(store *kv.Store) error {
+		snapshot, err := backup.OpenBucket(ctx, archive, backup.Selector{ClusterID: r.ClusterID, Incarnation: own.Incarnation})
+		if err != nil {
+			return err
+		}
+		defer func() { _ = snapshot.Close() }() // nothing was written
+		if snapshot.Manifest().Life != system.GetLife() {
+			return errors.New("it is from a separate recovery of this cluster")
+		}
+		line := a.startProgress()
+		defer line.end()
+		_, err = backup.Load(ctx, snapshot, store, target, loadProgress(line, ""))
+		return err
+	}
+	err = r.Replay(load)
+	intact, damage := backup.IntactThrough(err)
+	if intact <= own.Index {
+		return err
+	}
+	target.Index = intact
+	if err := r.Replay(load); err != nil {
+		return err
+	}
+	return fmt.Errorf("%w beyond entry %d: %w", cluster.ErrNotReplayed, intact, damage)
+}
