@@ -40,6 +40,8 @@ type Recovery struct {
 	Standing
 	// KeepVersion makes Recover leave an upgrade unfinalized, if the cluster's command version can record a recovery.
 	KeepVersion bool
+	// TakeOwnership lets the cluster take over the stores of its earlier incarnations, and start without a pause.
+	TakeOwnership bool
 	// Taken is an incarnation that already has backups, or 0. Recover does not use its number.
 	Taken uint64
 	// Finalized is set if Recover has raised the command version.
@@ -183,7 +185,7 @@ func (r *Recovery) commands(system *metav1.System, config raft.Configuration, in
 		all = append(all, &metav1.Command{Kind: &metav1.Command_RaiseVersion{RaiseVersion: &metav1.RaiseVersion{Version: CommandVersion}}})
 	}
 	all = append(all, &metav1.Command{Kind: &metav1.Command_RaiseIncarnation{RaiseIncarnation: &metav1.RaiseIncarnation{
-		Incarnation: incarnation, NodeId: r.NodeID, Life: nextLife(system.GetLife()),
+		Incarnation: incarnation, NodeId: r.NodeID, Life: nextLife(system.GetLife(), !r.TakeOwnership),
 	}}})
 	for _, c := range all {
 		c.Envelope = job.Envelope("system:recover", r.NodeID)
@@ -205,11 +207,15 @@ const maxLifeElements = 7
 // nextLife returns the life (the lineage of recoveries) of a new incarnation: the previous life followed by a random
 // element. If two directories are recovered separately, neither life descends from the other, so only one of them can
 // take over the store's ownership marker (GC-9).
-func nextLife(before string) string {
+func nextLife(before string, guest bool) string {
 	var elements []string
 	if before != "" {
 		elements = strings.Split(before, ".")
 	}
-	elements = append(elements, randomID())
+	element := randomID()
+	if guest {
+		element = meta.GuestLifePrefix + element[len(meta.GuestLifePrefix):]
+	}
+	elements = append(elements, element)
 	return strings.Join(elements[max(0, len(elements)-maxLifeElements):], ".")
 }

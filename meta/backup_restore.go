@@ -303,6 +303,7 @@ func (r *restorer) writeIdentity() {
 	}
 	row.ClusterId, row.Epoch, row.Life, row.Incarnation = r.to.ClusterID, r.to.Epoch, r.to.Life, row.GetIncarnation()+1
 	row.Term, row.Leader, row.Uploads, row.MemberIncarnation = r.term, "", 0, 0
+	row.Recovered = nil
 	if s := r.retentionState(); row.GetVersion() >= versionOfHistory {
 		row.Skipped += restoreTime
 		s.PullsLost = &metav1.Stamp{Index: r.index, ClusterTime: r.clock, WallTime: r.to.WallTime}

@@ -22,7 +22,7 @@ const (
 	outdatedFreeze = 365 * units.Day
 )
 
-// Paused reports whether the cluster was restored or is outdated, and has not been resumed. Its state may then be older than
+// Paused reports whether the cluster is restored, recovered or outdated, and not resumed. Its state may then be older than
 // that of another cluster with the same rules and credentials. While it is paused, leader jobs do not send its state to other
 // systems or delete images.
 func (v *View) Paused() (bool, error) {
@@ -56,9 +56,10 @@ func PauseOutdated(cause string, age int64) *metav1.Command {
 	return &metav1.Command{Kind: &metav1.Command_SetFreeze{SetFreeze: freeze}}
 }
 
-// paused reports whether the cluster is paused after a restore. It is false if the cluster version has no command to resume.
+// paused reports whether the cluster is paused after a restore or a recovery. It is false if the cluster version has no
+// command to resume.
 func paused(system *metav1.System) bool {
-	return system.GetRestored().GetPaused() && system.GetVersion() >= versionOfExternalAuth
+	return system.GetRecovered().GetPaused() || (system.GetRestored().GetPaused() && system.GetVersion() >= versionOfExternalAuth)
 }
 
 // resumeOutdated ends both kinds of pause, and starts a new incarnation with the same members.
@@ -79,6 +80,7 @@ func (t *change) resumeOutdated(c *metav1.ResumeWebhooks) (*metav1.Result, error
 	row := proto.CloneOf(t.system)
 	row.MemberIncarnation = cmp.Or(row.GetMemberIncarnation(), row.GetIncarnation())
 	row.Incarnation, row.Life = c.GetIncarnation(), c.GetLife()
+	row.Recovered = nil
 	if paused(row) {
 		row.Restored.Paused = false
 	}
@@ -100,8 +102,13 @@ func (t *change) resume(c *metav1.ResumeWebhooks) (*metav1.Result, error) {
 		return countResult(0, false), nil
 	}
 	row := proto.CloneOf(t.system)
-	row.Restored.Paused = false
-	row.Restored.Failover = supported && t.stamp().GetActor() == "system:restore"
+	if row.GetRecovered() != nil {
+		row.Recovered.Paused = false
+	}
+	if row.GetRestored().GetPaused() {
+		row.Restored.Paused = false
+		row.Restored.Failover = supported && t.stamp().GetActor() == "system:restore"
+	}
 	t.putSystem(row)
 	if s := t.retentionState(); s.GetTrusted() != nil && row.GetIncarnation() == row.GetRestored().GetIncarnation()+1 {
 		s.Trusted, s.Incarnation = t.stamp(), row.GetIncarnation()

@@ -1,6 +1,8 @@
 package meta
 
 import (
+	"strings"
+
 	"google.golang.org/protobuf/proto"
 
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
@@ -66,6 +68,15 @@ func (r *rows) withVersion(system *metav1.System, next uint32) *metav1.System {
 	return row
 }
 
+// GuestLifePrefix starts the last element of the life of a cluster that was recovered without taking ownership of its stores.
+// Unlike a new field, it can be recorded before an upgrade is finalized. It must never change.
+const GuestLifePrefix = "guest-"
+
+// IsGuestLife reports whether the last element of life has GuestLifePrefix.
+func IsGuestLife(life string) bool {
+	return strings.HasPrefix(life[strings.LastIndexByte(life, '.')+1:], GuestLifePrefix)
+}
+
 // raiseIncarnation starts a new incarnation of the cluster after a recovery. Members of the previous incarnation no
 // longer belong to it.
 func (t cluster) raiseIncarnation(c *metav1.RaiseIncarnation) (*metav1.Result, error) {
@@ -82,6 +93,10 @@ func (t cluster) raiseIncarnation(c *metav1.RaiseIncarnation) (*metav1.Result, e
 			return nil, tooLarge(metav1.Noun_NOUN_CLUSTER, "life: got %d bytes, at most %d are accepted", n, maxName)
 		}
 		row.Life = c.GetLife() // even if empty, because the previous value is obsolete
+	}
+	row.Recovered = nil
+	if row.GetVersion() >= versionOfScaling && IsGuestLife(row.GetLife()) {
+		row.Recovered = &metav1.Recovered{Index: t.tx.index, Paused: true}
 	}
 	t.tx.putSystem(row)
 	t.tx.startTokenSeries()

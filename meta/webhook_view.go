@@ -75,9 +75,10 @@ func (h Webhooks) SetAside(name string) ([]*metav1.SetAside, error) {
 }
 
 // Paused reports whether a webhook is paused because the cluster is (View.Paused). A webhook that an admin created after
-// a restore is meant for this cluster, and is paused only if the cluster is outdated.
+// a restore or a recovery is meant for this cluster, and is paused only if the cluster is outdated.
 func (h Webhooks) Paused(w *metav1.Webhook) bool {
-	inherited := w.GetCreated().GetIndex() <= h.v.system.GetRestored().GetIndex() || strings.HasPrefix(w.GetName(), ConfiguredWebhook)
+	fork := max(h.v.system.GetRestored().GetIndex(), h.v.system.GetRecovered().GetIndex())
+	inherited := w.GetCreated().GetIndex() <= fork || strings.HasPrefix(w.GetName(), ConfiguredWebhook)
 	outdated, _ := h.v.Outdated()
 	return outdated != "" || (inherited && paused(h.v.system))
 }

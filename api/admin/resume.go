@@ -25,6 +25,11 @@ type resumePlanner interface {
 	PlanResume(context.Context) (_ *metav1.ResumeWebhooks, loss string, err error)
 }
 
+// replicaInheritor is implemented by the Members of a node that can take over the replica of the cluster's predecessor.
+type replicaInheritor interface {
+	InheritReplica(context.Context)
+}
+
 // resumeService implements ResumeService.
 type resumeService struct {
 	ledger  meta.Ledger
@@ -43,7 +48,9 @@ func (r resumeService) GetPause(ctx context.Context, _ *adminv1.GetPauseRequest)
 		if err != nil {
 			return err
 		}
-		out.RestoredFrom, out.Moment = system.GetRestored().GetClusterId(), timestampOf(system.GetRestored().GetWallTime())
+		if !system.GetRecovered().GetPaused() {
+			out.RestoredFrom, out.Moment = system.GetRestored().GetClusterId(), timestampOf(system.GetRestored().GetWallTime())
+		}
 		out.Outdated, _ = v.Outdated()
 		out.Waiting, err = describePausedJobs(v.View)
 		return err
@@ -124,14 +131,19 @@ func (r resumeService) ResumeCluster(ctx context.Context, req *adminv1.ResumeClu
 				"To accept the loss, run `pontoon cluster resume --discard-newer`", loss)
 	}
 	result, err := propose(ctx, r.ledger, &metav1.Command{Kind: &metav1.Command_ResumeWebhooks{ResumeWebhooks: resume}})
-	return &adminv1.ResumeClusterResponse{Resumed: result.GetCount().GetRows() > 0}, err
+	resumed := result.GetCount().GetRows() > 0
+	if node, ok := r.members.(replicaInheritor); ok && resumed {
+		node.InheritReplica(ctx)
+	}
+	return &adminv1.ResumeClusterResponse{Resumed: resumed}, err
 }
 
 // pauseAdvice returns a warning if the cluster is paused after a restore. It ignores read errors, which the caller's next
 // read reports.
 func pauseAdvice(v *meta.View) []string {
-	outdated, _ := v.Outdated() // The job "pause" reports this, with other advice.
-	if paused, _ := v.Paused(); paused && outdated == "" {
+	outdated, _ := v.Outdated() // The job "pause" reports this and a recovery, with other advice.
+	system, _ := v.System()
+	if paused, _ := v.Paused(); paused && outdated == "" && system.GetRestored().GetPaused() {
 		return []string{
 			"the cluster was restored, and replication, webhooks, scans, retention and eviction are paused: " +
 				"unless this is a drill, run `pontoon cluster resume`",

@@ -67,7 +67,7 @@ func TestTheAuditTrailOutlivesNodes(t *testing.T) {
 		n.Proc.Kill()
 	}
 	c.Nodes = []*harness.Node{stays}
-	if _, err := stays.CLI("cluster", "recover", "--yes"); err != nil {
+	if _, err := stays.CLI("cluster", "recover", "--yes", "--take-ownership"); err != nil {
 		t.Fatal(err)
 	}
 	c.Restart(stays)

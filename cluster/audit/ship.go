@@ -119,6 +119,9 @@ func (s *shipper) ship(ctx context.Context) error {
 	if s.cfg.Archive == nil || c.system == nil || c.outdated != "" {
 		return nil
 	}
+	if s.cfg.IsGuest != nil && s.cfg.IsGuest(ctx) {
+		return nil
+	}
 	ctx, cancel := context.WithTimeout(ctx, shipTimeout)
 	defer cancel()
 	prefix := archivePrefix + c.system.GetClusterId() + "/"

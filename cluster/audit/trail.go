@@ -72,6 +72,8 @@ type Config struct {
 	// deleted from it.
 	Archive blobs.Archive
 	Owns    func(context.Context) error
+	// IsGuest, if not nil, reports whether Archive must stay unchanged, because this node may be a copy of a running node.
+	IsGuest func(context.Context) bool
 	// Inherited is the archive in the layer store, or nil if that is Archive. After a failover, it has the old cluster's records.
 	// It is only read.
 	Inherited blobs.Archive

@@ -24,7 +24,8 @@
 //   - GC-9: nothing is deleted from a store unless its marker was just seen to name this cluster and to record that keys
 //     marked for deletion up to the relevant log index may be deleted. A later owner has either been restored at or above
 //     that index, or has searched for each of its layers.
-//   - Another cluster's marker is taken over only when an operator names that cluster.
+//   - Another cluster's marker is taken over only when an operator names that cluster. The marker of an earlier
+//     incarnation is taken over only at an operator's request too ([Ownership.PassesTo]).
 //   - OWNER-1: a store has one marker. Every read starts at the object with the marker's name, so clusters that detect
 //     different abilities of the store, or have different settings, never use different markers.
 //   - OWNER-2: nothing is deleted unless the write that protects the marker has passed a test with racing writes. The

@@ -46,6 +46,9 @@ const replicaMarkName = "pontoon-replica.json"
 // be deleted from it.
 var ErrNotOwner = errors.New("the store's ownership marker does not belong to this cluster: nothing is deleted")
 
+// errRecovered is the ErrNotOwner of a recovered cluster, whose original may still be running.
+var errRecovered = fmt.Errorf("%w: it is from before the recovery; unless this is a drill, run: pontoon gc take-ownership", ErrNotOwner)
+
 // maxMarkAttempts limits the attempts at a conditional write that conflicts with other writers.
 const maxMarkAttempts = 8
 
@@ -168,9 +171,12 @@ func (m *HeldMark) Look(ctx context.Context) (MarkSeen, error) {
 		return MarkSeen{}, err
 	default:
 		s.relation = o.relationTo(self)
-		if s.relation == foreign {
+		switch {
+		case s.relation == foreign:
 			s.Held = fmt.Errorf("%w: %s", ErrNotOwner, o.describeOwner(self))
-		} else {
+		case s.relation == ancestor && !o.PassesTo(self):
+			s.Held = errRecovered
+		default:
 			m.checkProtection(ctx, &s)
 		}
 	}

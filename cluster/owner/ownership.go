@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/pontoon-registry/pontoon/blobs"
+	"github.com/pontoon-registry/pontoon/meta"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
@@ -67,8 +68,7 @@ type relation int
 const (
 	// foreign: the marker belongs to another cluster, or to an incarnation from which this one does not descend.
 	foreign relation = iota
-	// ancestor: the marker belongs to an earlier incarnation of this cluster, which takes it over with a conditional
-	// write.
+	// ancestor: the marker belongs to an earlier incarnation of this cluster. See PassesTo.
 	ancestor
 	// ours: the marker belongs to this cluster.
 	ours
@@ -101,6 +101,12 @@ func (o Ownership) Same(self Ownership) bool { return o.relationTo(self) == ours
 
 // Precedes reports whether o names an earlier incarnation of self, from which self was recovered.
 func (o Ownership) Precedes(self Ownership) bool { return o.relationTo(self) == ancestor }
+
+// PassesTo reports whether self may replace the marker o without another command. That is so if the command that started its
+// incarnation ordered the takeover, or if o is its own marker from the first release.
+func (o Ownership) PassesTo(self Ownership) bool {
+	return o.Precedes(self) && !meta.IsGuestLife(self.Life)
+}
 
 // descends reports whether life descends from predecessor, that is, whether it contains the last element of predecessor.
 func descends(life, predecessor string) bool {

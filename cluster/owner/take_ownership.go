@@ -45,7 +45,7 @@ func (m *HeldMark) JudgeAdoption(ctx context.Context, from string, restored *met
 		return a, takeOwnershipError(err)
 	case !s.Missing && s.relation != foreign:
 		a.Needless = s.relation == ours && s.Held == nil
-		a.Search = s.Ownership.SweptThrough == unknownIndex
+		a.Search = s.Ownership.SweptThrough == unknownIndex || (errors.Is(s.Held, errRecovered) && s.Ownership.SweptThrough > 0)
 		return a, nil
 	case s.Missing && from != "":
 		return a, meta.Refuse(metav1.Kind_KIND_CONFLICT, metav1.Noun_NOUN_STORE,

@@ -102,7 +102,7 @@ func CheckAbandoned(ctx context.Context, store blobs.Objects, system *metav1.Sys
 	}
 	foreign := err == nil && m.Failover == nil && m.Owner.Cluster != system.GetClusterId()
 	restored := time.Unix(0, system.GetRestored().GetRestoredWallTime())
-	if foreign && m.Written.After(restored) && time.Since(m.Written) < takeoverAfter+m.Idle {
+	if foreign && m.Written.After(restored) && m.isRecent() {
 		return fmt.Errorf("the store is the replica of cluster %.64q, which still writes to it: if this cluster replaces that cluster, "+
 			"stop it and try again after %v", m.Owner.Cluster, takeoverAfter+m.Idle)
 	}
@@ -135,14 +135,17 @@ func (r *Replica) explainOwnMarker(ctx context.Context, cluster string) error {
 }
 
 // Claim makes the configured store the replica again, after an operator has confirmed that. It replaces a missing or damaged
-// marker, and deletes the marker of a primary store from the cluster's own replica. It never takes a store from another cluster.
+// marker, and deletes the marker of a primary store from the cluster's own replica.
+// It takes the replica from the cluster's predecessor, but from no other cluster.
 func (r *Replica) Claim(ctx context.Context) error {
 	t, err := r.newCommandTerm(ctx)
 	if err != nil {
 		return err
 	}
-	_, _, err = r.readMarker(ctx, false)
+	m, _, err := r.readMarker(ctx, false)
 	switch {
+	case err == nil && m.belongsToPredecessor(t.system):
+		err = CheckAbandoned(ctx, r.cfg.Replica.Objects, t.system)
 	case errors.Is(err, errBothPrimary):
 		err = r.deleteMarker(ctx, owner.MarkName)
 	case errors.Is(err, errDamagedMarker):
@@ -153,7 +156,25 @@ func (r *Replica) Claim(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	_, _, err = r.claim(ctx, t.system, true)
+	_, _, err = r.claim(ctx, t.system, true, true)
+	return err
+}
+
+// Inherit takes the replica from the cluster's predecessor, for a command that is not about the replica. Unlike Claim, it fails
+// if the predecessor may be running, because this cluster may have been started on a copy of the primary store.
+func (r *Replica) Inherit(ctx context.Context) error {
+	t, err := r.newCommandTerm(ctx)
+	if err != nil {
+		return err
+	}
+	m, _, err := r.readMarker(ctx, false)
+	if err != nil || !m.belongsToPredecessor(t.system) {
+		return err
+	}
+	if m.isRecent() {
+		return errNotClaimed
+	}
+	_, _, err = r.claim(ctx, t.system, false, true)
 	return err
 }
 

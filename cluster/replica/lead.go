@@ -95,7 +95,7 @@ func checkStartable(v *meta.View) error {
 	}
 	paused, err := v.Paused()
 	if paused {
-		return errors.New("the cluster was restored and is paused: replication starts after `pontoon cluster resume`")
+		return errors.New("the cluster was restored or recovered, and is paused: replication starts after `pontoon cluster resume`")
 	}
 	return err
 }
@@ -132,7 +132,7 @@ func (r *Replica) runTerm(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	marker, version, err := r.claim(ctx, t.system, t.id == "")
+	marker, version, err := r.claim(ctx, t.system, t.id == "", false)
 	if errors.Is(err, errIsPrimary) {
 		err = errors.Join(err, r.undoCanceledSwap(ctx, owner.OwnershipOf(t.system)))
 	}

@@ -28,7 +28,7 @@ const (
 	maxHeartbeatInterval = 290 * time.Second
 	// versionOfIdleMarker is the command version from which all nodes and standbys know Marker.Idle.
 	versionOfIdleMarker = 11
-	// takeoverAfter is the age of the marker at which a restored cluster assumes that its predecessor has stopped.
+	// takeoverAfter is the age of the marker at which a command no longer assumes that the owner is running.
 	takeoverAfter = heartbeatInterval + callTimeout + 5*time.Second
 	// staleAfter is the age at which the marker is reported as a problem.
 	staleAfter = 4 * heartbeatInterval
@@ -72,6 +72,17 @@ type Marker struct {
 func (m Marker) HasPredecessor(cluster string) bool {
 	return slices.ContainsFunc(m.Predecessors, func(o owner.Ownership) bool { return o.Cluster == cluster })
 }
+
+// belongsToPredecessor reports whether the owner is another incarnation of the cluster, or the cluster from which it was restored.
+func (m Marker) belongsToPredecessor(system *metav1.System) bool {
+	if m.Owner.Cluster == system.GetClusterId() {
+		return !m.Owner.Same(owner.OwnershipOf(system))
+	}
+	return m.Owner.Cluster == system.GetRestored().GetClusterId()
+}
+
+// isRecent reports whether the owner has not missed a heartbeat yet.
+func (m Marker) isRecent() bool { return time.Since(m.Written) < takeoverAfter+m.Idle }
 
 // Moment is a point in the cluster's history. The zero value means none.
 type Moment struct {
@@ -138,9 +149,9 @@ func (r *Replica) readMarker(ctx context.Context, create bool) (m Marker, versio
 	return m, version, err
 }
 
-// claim returns the marker and its version if this cluster may use the replica. It creates a missing marker, and takes over
-// that of a predecessor. isNew is true if the cluster has had no replica yet, or an operator has confirmed this one.
-func (r *Replica) claim(ctx context.Context, system *metav1.System, isNew bool) (Marker, string, error) {
+// claim returns the marker and its version if this cluster may use the replica. isNew allows it to create a missing marker,
+// and takeOver to replace that of a predecessor. Only an operator's command sets takeOver (REPLICA-4).
+func (r *Replica) claim(ctx context.Context, system *metav1.System, isNew, takeOver bool) (Marker, string, error) {
 	self := owner.OwnershipOf(system)
 	m, version, err := r.readMarker(ctx, isNew)
 	if errors.Is(err, blobs.ErrNotFound) {
@@ -157,19 +168,17 @@ func (r *Replica) claim(ctx context.Context, system *metav1.System, isNew bool) 
 	if err := owner.CheckProtection(ctx, r.cfg.Replica.Objects, version); err != nil {
 		return m, "", explainUnsupported(err)
 	}
-	age, ours := time.Since(m.Written), m.Owner.Same(self)
+	ours := m.Owner.Same(self)
 	switch {
 	case ours && strings.HasPrefix(m.ID, r.idPrefix()):
 		return m, version, nil
 	case ours: // The new ID records the location.
-	case version == "", m.Owner.Precedes(self):
+	case version == "", m.Owner.PassesTo(self), takeOver && m.Owner.Cluster == self.Cluster:
 		m = Marker{Predecessors: m.Predecessors, Origin: m.Origin} // The progress refers to another log.
-	case m.Owner.Cluster != system.GetRestored().GetClusterId():
+	case !m.belongsToPredecessor(system):
 		return m, "", foreignError(m)
-	case age < takeoverAfter+m.Idle:
-		return m, "", fmt.Errorf("cluster %s, from which this one was restored, still uses the replica: "+
-			"replication starts %v after it has stopped",
-			m.Owner.Cluster, takeoverAfter+m.Idle)
+	case !takeOver:
+		return m, "", errNotClaimed
 	default:
 		all := append(m.Predecessors, owner.Ownership{Cluster: m.Owner.Cluster, Epoch: m.Owner.Epoch})
 		m = Marker{Predecessors: all[max(0, len(all)-maxPredecessors):], Origin: m.Origin}
@@ -216,6 +225,8 @@ func foreignError(m Marker) error {
 var (
 	errIsPrimary     = errors.New("the replica is the primary store")
 	errDamagedMarker = errors.New("if no other cluster uses that store, run `pontoon storage claim-replica`")
+	errNotClaimed    = errors.New("the replica belongs to the cluster from before the restore or recovery, and nothing is copied to it. " +
+		"If that cluster is permanently gone, run `pontoon storage claim-replica`")
 )
 
 // checkNotPrimary returns an error if the replica has the marker of a primary store. The configuration cannot detect two

@@ -87,13 +87,16 @@ func TestAnIdleClusterRefillsAnEmptiedReplicaWithinAMinute(t *testing.T) {
 
 // REPLICA-4
 func TestADrillDoesNotTakeTheReplicaOfAnIdleCluster(t *testing.T) {
-	withCluster(t, func(_ *testing.T, c *testCluster) {
+	withCluster(t, func(t *testing.T, c *testCluster) {
 		c.leadIdle(versionOfIdleMarker, time.Hour)
 		drill := c.restore("drill", c.status().Complete.Index)
 		drill.primary = newTestStore()
 		drill.must(`resume_webhooks {}`)
 		drill.lead()
 		time.Sleep(2 * maxHeartbeatInterval)
-		drill.expectProblem("still uses the replica")
+		if drill.node.Inherit(t.Context()) == nil {
+			t.Error("a command took the replica of an idle cluster")
+		}
+		drill.expectProblem("claim-replica")
 	})
 }

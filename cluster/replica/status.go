@@ -202,8 +202,10 @@ func (r *Replica) status(ctx context.Context, maxPending int) Status {
 			return cmp.Or(r.checkMayLackMarker(v), markerErr)
 		case marker.ID == "":
 			return markerErr
-		case marker.Owner.Precedes(owner.OwnershipOf(system)), marker.Owner.Cluster == system.GetRestored().GetClusterId():
-			return cmp.Or(markerErr, errors.New("the leader has not taken the replica over since the restore or recovery: "+checkLeader))
+		case marker.Owner.PassesTo(owner.OwnershipOf(system)):
+			return cmp.Or(markerErr, errors.New("the leader has not taken the replica over since the recovery: "+checkLeader))
+		case marker.belongsToPredecessor(system):
+			return cmp.Or(markerErr, errNotClaimed)
 		case !marker.Owner.Same(owner.OwnershipOf(system)):
 			return foreignError(marker)
 		}

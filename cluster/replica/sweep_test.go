@@ -188,14 +188,20 @@ func TestADrillDoesNotTakeTheReplica(t *testing.T) {
 		drill.must(`resume_webhooks {}`)
 		l := drill.push(10)
 		time.Sleep(2 * takeoverAfter)
-		drill.expectProblem("still uses the replica")
+		drill.expectProblem("claim-replica")
+		if drill.node.Inherit(t.Context()) == nil || drill.node.Claim(t.Context()) == nil {
+			t.Fatal("a command took the replica of a running cluster")
+		}
 		c.push(10)
 		c.expectComplete(untilCopied)
 
 		c.stop()
+		time.Sleep(takeoverAfter + 2*maxHeartbeatInterval)
+		drill.expectProblem("claim-replica")
 		drill.notOwner.Store(true)
-		time.Sleep(2 * takeoverAfter)
-		drill.expectProblem("does not own the primary store")
+		if drill.node.Claim(t.Context()) == nil {
+			t.Error("a cluster that does not own its primary store took the replica")
+		}
 		drill.expectCopies(false, l)
 	})
 }
@@ -214,7 +220,9 @@ func TestRestoredClustersCompareTheReplicaAndExpireTheirPredecessors(t *testing.
 			c = c.restore(id, point)
 			c.must(`resume_webhooks {}`)
 			c.lead()
-			c.expectComplete(takeoverAfter + 3*untilCopied)
+			time.Sleep(takeoverAfter)
+			check(t, c.node.Inherit(t.Context()))
+			c.expectComplete(3 * untilCopied)
 			point = c.status().Complete.Index
 		}
 		c.expectCopies(true, abandoned)

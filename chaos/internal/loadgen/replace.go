@@ -83,7 +83,7 @@ func replaceTwoDisks(t *testing.T, d *harness.Cluster, before *Traffic) {
 	for _, n := range lost {
 		d.Wipe(n)
 	}
-	if _, err := last.CLI("cluster", "recover", "--yes"); err != nil {
+	if _, err := last.CLI("cluster", "recover", "--yes", "--take-ownership"); err != nil {
 		t.Fatal(err)
 	}
 	for _, n := range d.Nodes {

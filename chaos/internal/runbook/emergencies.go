@@ -38,6 +38,9 @@ func recoverALostQuorum(s *Site, p *docpage.Page) {
 	s.ExpectServing(1, left)
 	s.rejoin(lost)
 	left.MustRun(p.Code("pontoon gc verify"))
+	left.MustRun(p.Code("pontoon gc take-ownership") + " --yes")
+	left.MustRun(p.Code("pontoon cluster resume") + " --yes")
+	left.WaitForOutput("pontoon gc status", "store owned by this cluster")
 }
 
 // rejoin brings lost hosts back by following the runbook "replace", which the other runbooks link to.

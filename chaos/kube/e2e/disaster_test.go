@@ -45,6 +45,9 @@ func TestRecoverFromOneVolumeAndRestoreFromNone(t *testing.T) {
 		k.run(step(recovery, n))
 	}
 	k.awaitVoters(3)
+	for _, command := range []string{"gc take-ownership --yes", "cluster resume --yes", "backup save"} {
+		k.run("kubectl exec pontoon-0 -- pontoon " + command)
+	}
 	k.verify()
 
 	k.await("kubectl exec pontoon-0 -- pontoon snapshot list latest -o json | grep -q index")

@@ -21,6 +21,9 @@ func writeStepsAfterRestore(w io.Writer, c *config.Config, restored *restoredSna
 		ownershipAdvice(c, restored),
 		"Replication, webhooks, scans, retention and eviction are paused. Unless this is a drill: `pontoon cluster resume`",
 	}
+	if c.Replica.Configured() {
+		steps = append(steps, "Take over the replica. Unless this is a drill: `pontoon storage claim-replica`")
+	}
 	if len(c.Regions) > 1 {
 		steps = append(steps, fmt.Sprintf("The cluster uses only the store of region %s. "+
 			"The nodes of another region are ready after: `pontoon region add NAME`", c.Cluster.Region))

@@ -16,7 +16,7 @@ import (
 )
 
 func newClusterRecover(a *app) *cobra.Command {
-	var yes bool
+	var yes, takeOwnership bool
 	cmd := &cobra.Command{
 		Use: "recover", Short: "Recover from a permanent loss of quorum, using the local node",
 		Long: "Use this command only if a majority of the voters and their disks are permanently lost. If you can restart enough\n" +
@@ -27,7 +27,9 @@ func newClusterRecover(a *app) *cobra.Command {
 			"4. On that node only, run this command with --yes, and start the node. It is now the only voter.\n" +
 			"   Its whole log is committed, including unacknowledged writes, and newer backups are replayed. Other changes are lost,\n" +
 			"   including revocations and changes to access rules: repeat the most recent ones.\n" +
-			"5. Empty the data directories of all other nodes and start them. They join as new nodes.\n\n" +
+			"5. Empty the data directories of all other nodes and start them. They join as new nodes.\n" +
+			"6. Unless this is a drill, run `pontoon gc take-ownership` and `pontoon cluster resume`. Until then, the cluster serves\n" +
+			"   pulls and pushes, but backs up, deletes and sends nothing. --take-ownership in step 4 replaces this step.\n\n" +
 			"Recovery increases the cluster's incarnation number, so an old member that returns is rejected.\n" +
 			"It also finalizes a pending upgrade, unless cluster.upgrade is manual.",
 		Example: "  pontoon cluster recover            # show the log position\n  pontoon cluster recover --yes      # on the chosen node",
@@ -37,15 +39,17 @@ func newClusterRecover(a *app) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return a.recoverCluster(cmd.Context(), c.Config, yes)
+			return a.recoverCluster(cmd.Context(), c.Config, yes, takeOwnership)
 		},
 	}
 	a.addIdentityFlag(cmd)
 	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "recover the cluster; without this flag, only show the log position")
+	cmd.Flags().BoolVar(&takeOwnership, "take-ownership", false,
+		"take over all stores and run all jobs when the node starts; never use this in a drill")
 	return cmd
 }
 
-func (a *app) recoverCluster(ctx context.Context, c *config.Config, yes bool) (err error) {
+func (a *app) recoverCluster(ctx context.Context, c *config.Config, yes, takeOwnership bool) (err error) {
 	r, err := cluster.OpenRecovery(c.Cluster.DataDir)
 	if errors.Is(err, syscall.EWOULDBLOCK) { // a running node holds the lock of the data directory
 		err = fmt.Errorf("stop the node first: %w", err)
@@ -56,6 +60,7 @@ func (a *app) recoverCluster(ctx context.Context, c *config.Config, yes bool) (e
 	defer func() { err = errors.Join(err, r.Close()) }()
 	before, replayed := r.Standing, r.Standing
 	r.KeepVersion = c.Cluster.Upgrade == "manual"
+	r.TakeOwnership = takeOwnership
 	if yes {
 		if err := a.replayBackups(ctx, c, r); err != nil {
 			return err
@@ -67,6 +72,9 @@ func (a *app) recoverCluster(ctx context.Context, c *config.Config, yes bool) (e
 	}
 	if r.Finalized {
 		_, _ = fmt.Fprintf(a.err, "finalized the upgrade to command version %d: older releases can no longer run\n", cluster.CommandVersion)
+	}
+	if yes && !takeOwnership {
+		defer a.writeStepsAfterRecovery(c)
 	}
 	if a.wantsJSON() {
 		return a.showJSON(struct {
@@ -95,6 +103,19 @@ func (a *app) recoverCluster(ctx context.Context, c *config.Config, yes bool) (e
 		"Start it. Then empty the data directories of all other nodes and start them: they join as new nodes.\n",
 		r.Incarnation, replayed.LastIndex)
 	return err
+}
+
+// writeStepsAfterRecovery prints the commands that a recovered cluster waits for.
+func (a *app) writeStepsAfterRecovery(c *config.Config) {
+	w := a.out
+	if a.wantsJSON() {
+		w = a.err
+	}
+	_, _ = fmt.Fprint(w, "\nThe cluster will serve pulls and pushes, but back up, delete and send nothing. "+
+		"Unless this is a drill, run after the start:\n  pontoon gc take-ownership\n  pontoon cluster resume\n")
+	if c.Replica.Configured() {
+		_, _ = fmt.Fprintln(w, "  pontoon storage claim-replica")
+	}
 }
 
 func writeLogPosition(w io.Writer, s cluster.Standing) {

@@ -22,11 +22,11 @@ func newClusterResume(a *app) *cobra.Command {
 	var consent verb.Consent
 	req := &adminv1.ResumeClusterRequest{}
 	cmd := &cobra.Command{
-		Use: "resume", Short: "Resume the background jobs of a restored or outdated cluster (never in a restore drill)",
+		Use: "resume", Short: "Resume the background jobs of a restored, recovered or outdated cluster (never in a drill)",
 		Long: "A restored cluster serves pulls and pushes, but its replication, webhooks, scans, retention and cache eviction are\n" +
 			"paused: its data is out of date, and the original cluster may still be running. This command shows the paused jobs and\n" +
 			"which side of each replication rule is newer, asks for confirmation, and resumes the jobs.\n" +
-			"Do not run it in a restore drill.\n\n" +
+			"The same applies after `pontoon cluster recover`. Do not run it in a drill.\n\n" +
 			"A cluster is outdated if its stores have a newer state, or another cluster has taken over. It then also rejects pushes.\n" +
 			"`pontoon status` says how to get the newer state back. Resuming loses that state, and requires --discard-newer.",
 		Example: "  pontoon cluster resume --dry-run\n  pontoon cluster resume", Args: exactArgs(0),
@@ -64,11 +64,15 @@ func (a *app) confirmResume(cmd *cobra.Command, consent verb.Consent) (bool, err
 	if !res.GetPaused() {
 		return false, a.showf(res, notPaused)
 	}
-	preview := fmt.Sprintf("restored from cluster %s as of %s; paused:\n"+
+	origin := "recovered from one node of the original cluster"
+	if res.GetRestoredFrom() != "" {
+		origin = fmt.Sprintf("restored from cluster %s as of %s", res.GetRestoredFrom(), a.formatTime(res.GetMoment()))
+	}
+	preview := fmt.Sprintf("%s; paused:\n"+
 		"  %s\n"+
 		"would resume all of these; do not resume in a restore drill, "+
 		"or while that cluster is running",
-		res.GetRestoredFrom(), a.formatTime(res.GetMoment()), strings.Join(res.GetWaiting(), "\n  "))
+		origin, strings.Join(res.GetWaiting(), "\n  "))
 	if res.GetOutdated() != "" {
 		preview = fmt.Sprintf("the cluster is outdated, because %s; paused:\n  pushes, backups, the replica and garbage collection\n  %s\n"+
 			"`pontoon cluster resume --discard-newer` would resume all of these, and LOSE %s",

@@ -20,7 +20,8 @@ func newGCTakeOwnership(a *app) *cobra.Command {
 		Long: "Only the cluster named in the store's ownership marker deletes from the store. A restored cluster serves pulls and\n" +
 			"pushes without the marker but deletes nothing, so a restore cannot harm a running cluster. When the old cluster is\n" +
 			"permanently gone, take ownership with --from. The old cluster then deletes nothing, even if it returns. Without\n" +
-			"--from, a marker is created if the store has none, or moved to the location in storage.marker.\n\n" +
+			"--from, a marker is created if the store has none, or moved to the location in storage.marker.\n" +
+			"After `pontoon cluster recover`, the command needs no --from, and also starts the backups.\n\n" +
 			"If layers that this cluster needs may have been deleted, the command checks them first. If some are missing, it\n" +
 			"lists them and changes nothing. Use --accept-missing to mark them as lost and continue.\n\n" +
 			"A node that uses a different store than the other nodes cannot take ownership. If no node has the original store\n" +
@@ -101,7 +102,7 @@ func ownershipPreview(preview *adminv1.Adoption, req *adminv1.AdoptStoreRequest)
 		case b == nil:
 			printLine("The store has no ownership marker. A marker will be created, and this cluster will then delete from the store.")
 		case req.GetFrom() == "": // The request would have been rejected for another cluster's marker.
-			printLine("The ownership marker names this cluster. " +
+			printLine("The ownership marker names this cluster, or the cluster from which it was recovered. " +
 				"It will be written again, and this cluster will then delete from the store.")
 		default:
 			printLine("Ownership will move from cluster %s (epoch %s, deletions have reached log index %d) to this cluster. "+

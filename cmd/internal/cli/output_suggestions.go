@@ -16,7 +16,7 @@ var documentCommands = []string{"access show", "retention show", "policy show", 
 // completeSuggestions adds the connection flags of this invocation to the commands that its output suggests.
 func (a *app) completeSuggestions(cmd *cobra.Command) {
 	flags := a.connectionFlags()
-	isRestore := commandPath(cmd) == "backup restore"
+	isRestore := slices.Contains([]string{"backup restore", "cluster recover"}, commandPath(cmd))
 	if flags == "" || (!callsNode(cmd) && !isRestore) {
 		return
 	}

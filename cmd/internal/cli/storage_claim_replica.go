@@ -18,10 +18,11 @@ var replicaService = newService(adminv1connect.NewReplicaServiceClient)
 func newStorageClaimReplica(a *app) *cobra.Command {
 	var consent verb.Consent
 	cmd := &cobra.Command{
-		Use: "claim-replica", Short: "Fill a replica again that has lost its ownership marker",
+		Use: "claim-replica", Short: "Take over the replica after a restore or recovery, or after it has lost its marker",
 		Long: "An emptied replica directory looks like a volume that is not mounted, so nothing is copied to it until you confirm.\n" +
 			"Check the mount first. The command also replaces a damaged marker, and undoes `gc take-ownership` of the replica.\n" +
-			"It deletes no layer or backup, and never takes a store from another cluster.",
+			"After a restore or a recovery, it takes the replica from the original cluster, which must be permanently gone.\n" +
+			"It deletes no layer or backup, and takes a store from no other cluster.",
 		Example: "  pontoon storage claim-replica", Args: exactArgs(0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			status, err := a.storageStatus(cmd.Context())
@@ -33,7 +34,7 @@ func newStorageClaimReplica(a *app) *cobra.Command {
 				return errors.New("cannot claim the replica: this node has no replica section in its configuration")
 			}
 			preview := func(w io.Writer) {
-				verb.Say(w, "would fill %s as the replica; if it is a volume, it must be mounted", location)
+				verb.Say(w, "would fill %s as the replica; if it is a volume, it must be mounted; no other cluster may use it", location)
 			}
 			if yes, err := a.confirmChange(cmd, consent, status, preview); !yes {
 				return err

@@ -50,12 +50,13 @@ func jobLevel(names []string) string {
 	return LevelWarning
 }
 
-// checkRestorePause warns of the pause after a restore. The pause of an outdated cluster is a problem of the job "pause".
+// checkRestorePause warns of the pause after a restore. Other pauses are problems of the job "pause".
 func (n *Node) checkRestorePause(ctx context.Context) (out findings) {
 	_ = n.Cluster.View(ctx, meta.Read{Local: true}, func(v *meta.View) error { // The node's status reports an unreadable state.
 		outdated, _ := v.Outdated()
+		system, _ := v.System()
 		paused, err := v.Paused()
-		if paused && outdated == "" {
+		if paused && outdated == "" && system.GetRestored().GetPaused() {
 			out = warning("job", "jobs are paused after a restore: unless this is a drill, run `pontoon cluster resume`")
 		}
 		return err

@@ -65,7 +65,7 @@ func (s *state) rejection() error {
 func (g *Guard) problem(ctx context.Context) error {
 	s := g.refresh(ctx)
 	if s.cause == "" {
-		return nil
+		return s.recovery.problem()
 	}
 	err := fmt.Errorf("the cluster is outdated and paused, because %s. It rejects pushes, and deletes, sends and backs up nothing. "+
 		"From %s (standby.maxage) it serves no clients", s.cause, s.since.Add(g.cfg.MaxAge).UTC().Format(time.RFC3339))

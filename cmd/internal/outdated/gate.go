@@ -45,7 +45,7 @@ func (g *Guard) runWhile(allowed func(*state) bool, run func(context.Context) er
 			var watcher sync.WaitGroup
 			paused := false
 			watcher.Go(func() {
-				paused = g.await(runCtx, (*state).isOutdated)
+				paused = g.await(runCtx, func(s *state) bool { return !allowed(s) })
 				cancel()
 			})
 			err := run(runCtx)
@@ -60,7 +60,10 @@ func (g *Guard) runWhile(allowed func(*state) bool, run func(context.Context) er
 }
 
 // MaySend reports whether the cluster may send data to other systems now.
-func (g *Guard) MaySend() bool { return g.state.Load().maySend() }
+func (g *Guard) MaySend() bool {
+	s := g.state.Load()
+	return s.maySend() && !s.recovery.holdsSending()
+}
 
 // Check returns an error if the cluster is known to be outdated.
 func (g *Guard) Check() error {
@@ -132,6 +135,11 @@ func (g *Guard) Propose(ctx context.Context, c *metav1.Command) (*metav1.Result,
 	s = g.refresh(ctx)
 	if s.isOutdated() && c.GetResumeWebhooks().GetIncarnation() == 0 {
 		return nil, s.rejection()
+	}
+	if c.GetOpenBackup() != nil {
+		if err := g.admitBackup(ctx); err != nil {
+			return nil, err
+		}
 	}
 	defer g.refresh(ctx)
 	return g.Ledger.Propose(ctx, c)

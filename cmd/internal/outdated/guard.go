@@ -70,6 +70,7 @@ type state struct {
 	attempted bool
 	// compared holds the time at which each location was last found not to be newer.
 	compared [roles]time.Time
+	recovery recovery
 	replaced chan struct{}
 }
 
@@ -132,6 +133,7 @@ func (g *Guard) refresh(ctx context.Context) *state {
 				return err
 			}
 			s.cause, s.clusterID, s.incarnation = cause(text), system.GetClusterId(), system.GetIncarnation()
+			s.recovery.update(system)
 			if text != "" {
 				// The suspicion outlasts a freeze that has expired, or that a node of an earlier release has deleted.
 				s.since, s.suspect = time.Unix(0, since), s.incarnation
@@ -154,6 +156,7 @@ func (g *Guard) Run(ctx context.Context) error {
 			g.refresh(ctx)
 		}
 	})
+	poller.Go(func() { g.watchOwner(ctx) })
 	health.Schedule(ctx, time.Time{}, time.Time{})
 	for !g.compareAtStart(ctx) {
 		if !pace.Sleep(ctx, startInterval) {
@@ -183,6 +186,7 @@ func (g *Guard) compareAtStart(ctx context.Context) bool {
 	if errors.Is(err, errNoQuorum) {
 		return false
 	}
+	g.ReadOwner(ctx)
 	g.update(func(s *state) { s.attempted = true })
 	return true
 }

@@ -80,7 +80,7 @@ type positionWriter struct {
 // next returns the position to store, or the zero value if there is none.
 func (w *positionWriter) next(ctx context.Context) (p backup.Position, system *metav1.System, err error) {
 	applied, _ := w.cfg.Node.State()
-	if s := w.state.Load(); !s.mayRun() || s.compared[Primary].IsZero() || applied <= w.stored {
+	if s := w.state.Load(); !s.mayRun() || s.recovery.isGuest() || s.compared[Primary].IsZero() || applied <= w.stored {
 		return p, nil, nil
 	}
 	// Entries fails if the log has been compacted. The entries then count as changes, and their hash is unknown.

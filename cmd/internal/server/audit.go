@@ -24,6 +24,9 @@ func (r *registry) openAudit(context.Context) error {
 	if c.Archive == nil || !backupsFollowLayers(r.cfg) {
 		c.Inherited = r.backup.decrypted(r.store.archive)
 	}
+	if guard := r.pause(); guard != nil {
+		c.IsGuest = guard.IsGuest
+	}
 	if r.hasReplica() {
 		c.Replicate = func(ctx context.Context, prefix string) error { return r.currentReplica().CopyAuditLog(ctx, prefix) }
 	}

@@ -43,6 +43,8 @@ type garbageCollection struct {
 	regionMarks map[string]regionMark
 	// pause is nil outside a node.
 	pause *outdated.Guard
+	// takeOthers takes ownership of the regional stores and the replica.
+	takeOthers func(context.Context) error
 	// hasReplica is true if this node has a replica configured. backups is nil if it has no backup location.
 	hasReplica bool
 	backups    *backups
@@ -82,6 +84,7 @@ func (r *registry) openGC(context.Context) (err error) {
 	roleProblem := func() string { return r.roles.state.Load().problem }
 	r.storeIdentity = newStoreIdentity(r.store, r.node, r.ledger, r.gc.mark.Prove, roleProblem, r.checkHomeStore, r.regionAdvice(), r.log)
 	r.gc.storeIdentity, r.gc.pause = r.storeIdentity, r.pause()
+	r.gc.takeOthers = r.takeOtherStores
 	for _, s := range r.roles.stores {
 		if s != nil {
 			s.health.probe = func(ctx context.Context) error {
@@ -104,6 +107,7 @@ func newGarbageCollection(
 	g := &garbageCollection{cfg: c.GC, ledger: ledger, store: s, scratch: filepath.Join(c.Cluster.DataDir, scratchDirName), log: log}
 	g.observed.Store(&gcObservation{})
 	g.regions = func(context.Context) []gc.Region { return nil }
+	g.takeOthers = func(context.Context) error { return nil }
 	if err := resetDir(g.scratch); err != nil {
 		return nil, err
 	}

@@ -168,6 +168,9 @@ func (g *garbageCollection) Adopt(
 			return nil, err
 		}
 	}
+	if err := g.takeOthers(ctx); err != nil {
+		return nil, err
+	}
 	if refill || (req.GetNewStore() && !adoption.Needless) {
 		return out, g.restock(ctx, by, refill)
 	}

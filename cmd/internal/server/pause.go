@@ -54,7 +54,15 @@ func (r *registry) pausable(d cluster.Duty) cluster.Duty {
 		return d
 	case "verification": // It checks the pause itself, and must keep reporting.
 		return d
-	case "backup", "replica", "gc", "scrub":
+	case "backup", "replica":
+		gate = r.pause().OwnerJob
+	case "region-backups":
+		gate = func(run func(context.Context) error) func(context.Context) error {
+			return r.pause().Job(r.pause().OwnerJob(run))
+		}
+	case "mirrors", "webhooks", "scans", "jira", "preheat", "retention", "proxy-eviction":
+		gate = r.pause().SendingJob
+	case "gc", "scrub":
 		gate = r.pause().StorageJob
 	}
 	run := d.Run

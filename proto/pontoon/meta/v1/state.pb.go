@@ -937,8 +937,10 @@ type System struct {
 	// If not 0, the incarnation by which the members identify each other. Resuming an outdated cluster raises only the field
 	// incarnation, because the members stay. Since version 11.
 	MemberIncarnation uint64 `protobuf:"varint,480,opt,name=member_incarnation,json=memberIncarnation,proto3" json:"member_incarnation,omitempty"`
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	// Set if the incarnation began with a recovery that did not take ownership. Since version 12.
+	Recovered     *Recovered `protobuf:"bytes,16,opt,name=recovered,proto3" json:"recovered,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *System) Reset() {
@@ -1083,6 +1085,68 @@ func (x *System) GetMemberIncarnation() uint64 {
 	return 0
 }
 
+func (x *System) GetRecovered() *Recovered {
+	if x != nil {
+		return x.Recovered
+	}
+	return nil
+}
+
+// Recovered describes the pause after a recovery.
+type Recovered struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The log index of the recovery.
+	Index uint64 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
+	// True until the cluster is resumed.
+	Paused        bool `protobuf:"varint,2,opt,name=paused,proto3" json:"paused,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Recovered) Reset() {
+	*x = Recovered{}
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Recovered) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Recovered) ProtoMessage() {}
+
+func (x *Recovered) ProtoReflect() protoreflect.Message {
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Recovered.ProtoReflect.Descriptor instead.
+func (*Recovered) Descriptor() ([]byte, []int) {
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *Recovered) GetIndex() uint64 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
+func (x *Recovered) GetPaused() bool {
+	if x != nil {
+		return x.Paused
+	}
+	return false
+}
+
 // Restored describes the source of a restored cluster.
 type Restored struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
@@ -1104,7 +1168,7 @@ type Restored struct {
 
 func (x *Restored) Reset() {
 	*x = Restored{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[2]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1116,7 +1180,7 @@ func (x *Restored) String() string {
 func (*Restored) ProtoMessage() {}
 
 func (x *Restored) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[2]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1129,7 +1193,7 @@ func (x *Restored) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Restored.ProtoReflect.Descriptor instead.
 func (*Restored) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{2}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *Restored) GetClusterId() string {
@@ -1217,7 +1281,7 @@ type Settings struct {
 
 func (x *Settings) Reset() {
 	*x = Settings{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[3]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1229,7 +1293,7 @@ func (x *Settings) String() string {
 func (*Settings) ProtoMessage() {}
 
 func (x *Settings) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[3]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1242,7 +1306,7 @@ func (x *Settings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Settings.ProtoReflect.Descriptor instead.
 func (*Settings) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{3}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *Settings) GetGrace() int64 {
@@ -1329,7 +1393,7 @@ type Trash struct {
 
 func (x *Trash) Reset() {
 	*x = Trash{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[4]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1341,7 +1405,7 @@ func (x *Trash) String() string {
 func (*Trash) ProtoMessage() {}
 
 func (x *Trash) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[4]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1354,7 +1418,7 @@ func (x *Trash) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Trash.ProtoReflect.Descriptor instead.
 func (*Trash) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{4}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *Trash) GetKeep() int64 {
@@ -1390,7 +1454,7 @@ type Window struct {
 
 func (x *Window) Reset() {
 	*x = Window{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[5]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1402,7 +1466,7 @@ func (x *Window) String() string {
 func (*Window) ProtoMessage() {}
 
 func (x *Window) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[5]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1415,7 +1479,7 @@ func (x *Window) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Window.ProtoReflect.Descriptor instead.
 func (*Window) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{5}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Window) GetRepositories() string {
@@ -1450,7 +1514,7 @@ type Clock struct {
 
 func (x *Clock) Reset() {
 	*x = Clock{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[6]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1462,7 +1526,7 @@ func (x *Clock) String() string {
 func (*Clock) ProtoMessage() {}
 
 func (x *Clock) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[6]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1475,7 +1539,7 @@ func (x *Clock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Clock.ProtoReflect.Descriptor instead.
 func (*Clock) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{6}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Clock) GetClusterTime() int64 {
@@ -1520,7 +1584,7 @@ type Repository struct {
 
 func (x *Repository) Reset() {
 	*x = Repository{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[7]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1532,7 +1596,7 @@ func (x *Repository) String() string {
 func (*Repository) ProtoMessage() {}
 
 func (x *Repository) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[7]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1545,7 +1609,7 @@ func (x *Repository) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Repository.ProtoReflect.Descriptor instead.
 func (*Repository) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{7}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Repository) GetCreated() *Stamp {
@@ -1649,7 +1713,7 @@ type Usage struct {
 
 func (x *Usage) Reset() {
 	*x = Usage{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[8]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1661,7 +1725,7 @@ func (x *Usage) String() string {
 func (*Usage) ProtoMessage() {}
 
 func (x *Usage) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[8]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1674,7 +1738,7 @@ func (x *Usage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Usage.ProtoReflect.Descriptor instead.
 func (*Usage) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{8}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Usage) GetCreated() *Stamp {
@@ -1736,7 +1800,7 @@ type Annotation struct {
 
 func (x *Annotation) Reset() {
 	*x = Annotation{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[9]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1748,7 +1812,7 @@ func (x *Annotation) String() string {
 func (*Annotation) ProtoMessage() {}
 
 func (x *Annotation) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[9]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1761,7 +1825,7 @@ func (x *Annotation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Annotation.ProtoReflect.Descriptor instead.
 func (*Annotation) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{9}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Annotation) GetKey() string {
@@ -1792,7 +1856,7 @@ type ManifestBody struct {
 
 func (x *ManifestBody) Reset() {
 	*x = ManifestBody{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[10]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1804,7 +1868,7 @@ func (x *ManifestBody) String() string {
 func (*ManifestBody) ProtoMessage() {}
 
 func (x *ManifestBody) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[10]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1817,7 +1881,7 @@ func (x *ManifestBody) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ManifestBody.ProtoReflect.Descriptor instead.
 func (*ManifestBody) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{10}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ManifestBody) GetMediaType() string {
@@ -1868,7 +1932,7 @@ type Manifest struct {
 
 func (x *Manifest) Reset() {
 	*x = Manifest{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[11]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1880,7 +1944,7 @@ func (x *Manifest) String() string {
 func (*Manifest) ProtoMessage() {}
 
 func (x *Manifest) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[11]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1893,7 +1957,7 @@ func (x *Manifest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Manifest.ProtoReflect.Descriptor instead.
 func (*Manifest) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{11}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Manifest) GetPushed() *Stamp {
@@ -2003,7 +2067,7 @@ type ManifestCopy struct {
 
 func (x *ManifestCopy) Reset() {
 	*x = ManifestCopy{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[12]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2015,7 +2079,7 @@ func (x *ManifestCopy) String() string {
 func (*ManifestCopy) ProtoMessage() {}
 
 func (x *ManifestCopy) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[12]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2028,7 +2092,7 @@ func (x *ManifestCopy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ManifestCopy.ProtoReflect.Descriptor instead.
 func (*ManifestCopy) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{12}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ManifestCopy) GetExternal() bool {
@@ -2085,7 +2149,7 @@ type Tag struct {
 
 func (x *Tag) Reset() {
 	*x = Tag{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[13]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2097,7 +2161,7 @@ func (x *Tag) String() string {
 func (*Tag) ProtoMessage() {}
 
 func (x *Tag) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[13]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2110,7 +2174,7 @@ func (x *Tag) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Tag.ProtoReflect.Descriptor instead.
 func (*Tag) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{13}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Tag) GetDigest() []byte {
@@ -2190,7 +2254,7 @@ type PushTime struct {
 
 func (x *PushTime) Reset() {
 	*x = PushTime{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[14]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2202,7 +2266,7 @@ func (x *PushTime) String() string {
 func (*PushTime) ProtoMessage() {}
 
 func (x *PushTime) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[14]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2215,7 +2279,7 @@ func (x *PushTime) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PushTime.ProtoReflect.Descriptor instead.
 func (*PushTime) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{14}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *PushTime) GetTime() int64 {
@@ -2254,7 +2318,7 @@ type Provenance struct {
 
 func (x *Provenance) Reset() {
 	*x = Provenance{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[15]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2266,7 +2330,7 @@ func (x *Provenance) String() string {
 func (*Provenance) ProtoMessage() {}
 
 func (x *Provenance) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[15]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2279,7 +2343,7 @@ func (x *Provenance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Provenance.ProtoReflect.Descriptor instead.
 func (*Provenance) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{15}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Provenance) GetTime() int64 {
@@ -2320,7 +2384,7 @@ type Blob struct {
 
 func (x *Blob) Reset() {
 	*x = Blob{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[16]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2332,7 +2396,7 @@ func (x *Blob) String() string {
 func (*Blob) ProtoMessage() {}
 
 func (x *Blob) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[16]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2345,7 +2409,7 @@ func (x *Blob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Blob.ProtoReflect.Descriptor instead.
 func (*Blob) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{16}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Blob) GetSize() int64 {
@@ -2395,7 +2459,7 @@ type Grace struct {
 
 func (x *Grace) Reset() {
 	*x = Grace{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[17]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2407,7 +2471,7 @@ func (x *Grace) String() string {
 func (*Grace) ProtoMessage() {}
 
 func (x *Grace) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[17]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2420,7 +2484,7 @@ func (x *Grace) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Grace.ProtoReflect.Descriptor instead.
 func (*Grace) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{17}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Grace) GetSince() int64 {
@@ -2452,7 +2516,7 @@ type Object struct {
 
 func (x *Object) Reset() {
 	*x = Object{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[18]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2464,7 +2528,7 @@ func (x *Object) String() string {
 func (*Object) ProtoMessage() {}
 
 func (x *Object) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[18]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2477,7 +2541,7 @@ func (x *Object) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Object.ProtoReflect.Descriptor instead.
 func (*Object) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{18}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Object) GetState() isObject_State {
@@ -2545,7 +2609,7 @@ type Uploading struct {
 
 func (x *Uploading) Reset() {
 	*x = Uploading{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[19]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2557,7 +2621,7 @@ func (x *Uploading) String() string {
 func (*Uploading) ProtoMessage() {}
 
 func (x *Uploading) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[19]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2570,7 +2634,7 @@ func (x *Uploading) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Uploading.ProtoReflect.Descriptor instead.
 func (*Uploading) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{19}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *Uploading) GetUpload() string {
@@ -2589,7 +2653,7 @@ type Live struct {
 
 func (x *Live) Reset() {
 	*x = Live{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[20]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2601,7 +2665,7 @@ func (x *Live) String() string {
 func (*Live) ProtoMessage() {}
 
 func (x *Live) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[20]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2614,7 +2678,7 @@ func (x *Live) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Live.ProtoReflect.Descriptor instead.
 func (*Live) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{20}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Live) GetDigest() []byte {
@@ -2639,7 +2703,7 @@ type Condemned struct {
 
 func (x *Condemned) Reset() {
 	*x = Condemned{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[21]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2651,7 +2715,7 @@ func (x *Condemned) String() string {
 func (*Condemned) ProtoMessage() {}
 
 func (x *Condemned) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[21]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2664,7 +2728,7 @@ func (x *Condemned) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Condemned.ProtoReflect.Descriptor instead.
 func (*Condemned) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{21}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Condemned) GetIndex() uint64 {
@@ -2709,7 +2773,7 @@ type Referrer struct {
 
 func (x *Referrer) Reset() {
 	*x = Referrer{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[22]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2721,7 +2785,7 @@ func (x *Referrer) String() string {
 func (*Referrer) ProtoMessage() {}
 
 func (x *Referrer) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[22]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2734,7 +2798,7 @@ func (x *Referrer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Referrer.ProtoReflect.Descriptor instead.
 func (*Referrer) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{22}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Referrer) GetMediaType() string {
@@ -2778,7 +2842,7 @@ type Part struct {
 
 func (x *Part) Reset() {
 	*x = Part{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[23]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2790,7 +2854,7 @@ func (x *Part) String() string {
 func (*Part) ProtoMessage() {}
 
 func (x *Part) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[23]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2803,7 +2867,7 @@ func (x *Part) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Part.ProtoReflect.Descriptor instead.
 func (*Part) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{23}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Part) GetNumber() int32 {
@@ -2847,7 +2911,7 @@ type Piece struct {
 
 func (x *Piece) Reset() {
 	*x = Piece{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[24]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2859,7 +2923,7 @@ func (x *Piece) String() string {
 func (*Piece) ProtoMessage() {}
 
 func (x *Piece) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[24]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2872,7 +2936,7 @@ func (x *Piece) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Piece.ProtoReflect.Descriptor instead.
 func (*Piece) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{24}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Piece) GetKey() string {
@@ -2934,7 +2998,7 @@ type Upload struct {
 
 func (x *Upload) Reset() {
 	*x = Upload{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[25]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2946,7 +3010,7 @@ func (x *Upload) String() string {
 func (*Upload) ProtoMessage() {}
 
 func (x *Upload) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[25]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2959,7 +3023,7 @@ func (x *Upload) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Upload.ProtoReflect.Descriptor instead.
 func (*Upload) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{25}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Upload) GetRepository() string {
@@ -3119,7 +3183,7 @@ type PartPage struct {
 
 func (x *PartPage) Reset() {
 	*x = PartPage{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[26]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3131,7 +3195,7 @@ func (x *PartPage) String() string {
 func (*PartPage) ProtoMessage() {}
 
 func (x *PartPage) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[26]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3144,7 +3208,7 @@ func (x *PartPage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PartPage.ProtoReflect.Descriptor instead.
 func (*PartPage) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{26}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *PartPage) GetParts() []*Part {
@@ -3168,7 +3232,7 @@ type Lock struct {
 
 func (x *Lock) Reset() {
 	*x = Lock{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[27]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3180,7 +3244,7 @@ func (x *Lock) String() string {
 func (*Lock) ProtoMessage() {}
 
 func (x *Lock) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[27]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3193,7 +3257,7 @@ func (x *Lock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lock.ProtoReflect.Descriptor instead.
 func (*Lock) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{27}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Lock) GetHolder() string {
@@ -3242,7 +3306,7 @@ type FencingTokens struct {
 
 func (x *FencingTokens) Reset() {
 	*x = FencingTokens{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[28]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3254,7 +3318,7 @@ func (x *FencingTokens) String() string {
 func (*FencingTokens) ProtoMessage() {}
 
 func (x *FencingTokens) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[28]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3267,7 +3331,7 @@ func (x *FencingTokens) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FencingTokens.ProtoReflect.Descriptor instead.
 func (*FencingTokens) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{28}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *FencingTokens) GetSeries() []*TokenSeries {
@@ -3288,7 +3352,7 @@ type TokenSeries struct {
 
 func (x *TokenSeries) Reset() {
 	*x = TokenSeries{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[29]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3300,7 +3364,7 @@ func (x *TokenSeries) String() string {
 func (*TokenSeries) ProtoMessage() {}
 
 func (x *TokenSeries) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[29]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3313,7 +3377,7 @@ func (x *TokenSeries) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TokenSeries.ProtoReflect.Descriptor instead.
 func (*TokenSeries) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{29}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *TokenSeries) GetIndex() uint64 {
@@ -3375,7 +3439,7 @@ type Event struct {
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[30]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3387,7 +3451,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[30]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3400,7 +3464,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{30}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *Event) GetAction() Action {
@@ -3598,7 +3662,7 @@ type NewFindings struct {
 
 func (x *NewFindings) Reset() {
 	*x = NewFindings{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[31]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3610,7 +3674,7 @@ func (x *NewFindings) String() string {
 func (*NewFindings) ProtoMessage() {}
 
 func (x *NewFindings) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[31]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3623,7 +3687,7 @@ func (x *NewFindings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NewFindings.ProtoReflect.Descriptor instead.
 func (*NewFindings) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{31}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *NewFindings) GetScanner() string {
@@ -3662,7 +3726,7 @@ type NewFinding struct {
 
 func (x *NewFinding) Reset() {
 	*x = NewFinding{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[32]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3674,7 +3738,7 @@ func (x *NewFinding) String() string {
 func (*NewFinding) ProtoMessage() {}
 
 func (x *NewFinding) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[32]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3687,7 +3751,7 @@ func (x *NewFinding) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NewFinding.ProtoReflect.Descriptor instead.
 func (*NewFinding) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{32}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *NewFinding) GetId() string {
@@ -3738,7 +3802,7 @@ type Cursor struct {
 
 func (x *Cursor) Reset() {
 	*x = Cursor{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[33]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3750,7 +3814,7 @@ func (x *Cursor) String() string {
 func (*Cursor) ProtoMessage() {}
 
 func (x *Cursor) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[33]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3763,7 +3827,7 @@ func (x *Cursor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cursor.ProtoReflect.Descriptor instead.
 func (*Cursor) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{33}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *Cursor) GetIndex() uint64 {
@@ -3800,7 +3864,7 @@ type AuditRetention struct {
 
 func (x *AuditRetention) Reset() {
 	*x = AuditRetention{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[34]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3812,7 +3876,7 @@ func (x *AuditRetention) String() string {
 func (*AuditRetention) ProtoMessage() {}
 
 func (x *AuditRetention) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[34]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3825,7 +3889,7 @@ func (x *AuditRetention) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditRetention.ProtoReflect.Descriptor instead.
 func (*AuditRetention) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{34}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *AuditRetention) GetKeep() int64 {
@@ -3873,7 +3937,7 @@ type Node struct {
 
 func (x *Node) Reset() {
 	*x = Node{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[35]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3885,7 +3949,7 @@ func (x *Node) String() string {
 func (*Node) ProtoMessage() {}
 
 func (x *Node) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[35]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3898,7 +3962,7 @@ func (x *Node) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Node.ProtoReflect.Descriptor instead.
 func (*Node) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{35}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *Node) GetId() string {
@@ -3984,7 +4048,7 @@ type OriginRow struct {
 
 func (x *OriginRow) Reset() {
 	*x = OriginRow{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[36]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3996,7 +4060,7 @@ func (x *OriginRow) String() string {
 func (*OriginRow) ProtoMessage() {}
 
 func (x *OriginRow) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[36]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4009,7 +4073,7 @@ func (x *OriginRow) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OriginRow.ProtoReflect.Descriptor instead.
 func (*OriginRow) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{36}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *OriginRow) GetBootId() string {
@@ -4053,7 +4117,7 @@ type Pulls struct {
 
 func (x *Pulls) Reset() {
 	*x = Pulls{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[37]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4065,7 +4129,7 @@ func (x *Pulls) String() string {
 func (*Pulls) ProtoMessage() {}
 
 func (x *Pulls) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[37]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4078,7 +4142,7 @@ func (x *Pulls) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Pulls.ProtoReflect.Descriptor instead.
 func (*Pulls) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{37}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *Pulls) GetCount() int64 {
@@ -4120,7 +4184,7 @@ type Applied struct {
 
 func (x *Applied) Reset() {
 	*x = Applied{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[38]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4132,7 +4196,7 @@ func (x *Applied) String() string {
 func (*Applied) ProtoMessage() {}
 
 func (x *Applied) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[38]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4145,7 +4209,7 @@ func (x *Applied) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Applied.ProtoReflect.Descriptor instead.
 func (*Applied) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{38}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *Applied) GetIndex() uint64 {
@@ -4176,7 +4240,7 @@ type Witness struct {
 
 func (x *Witness) Reset() {
 	*x = Witness{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[39]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4188,7 +4252,7 @@ func (x *Witness) String() string {
 func (*Witness) ProtoMessage() {}
 
 func (x *Witness) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[39]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4201,7 +4265,7 @@ func (x *Witness) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Witness.ProtoReflect.Descriptor instead.
 func (*Witness) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{39}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *Witness) GetIndex() uint64 {
@@ -4243,7 +4307,7 @@ type Chain struct {
 
 func (x *Chain) Reset() {
 	*x = Chain{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[40]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4255,7 +4319,7 @@ func (x *Chain) String() string {
 func (*Chain) ProtoMessage() {}
 
 func (x *Chain) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[40]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4268,7 +4332,7 @@ func (x *Chain) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Chain.ProtoReflect.Descriptor instead.
 func (*Chain) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{40}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *Chain) GetIndex() uint64 {
@@ -4298,7 +4362,7 @@ type Defect struct {
 
 func (x *Defect) Reset() {
 	*x = Defect{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[41]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4310,7 +4374,7 @@ func (x *Defect) String() string {
 func (*Defect) ProtoMessage() {}
 
 func (x *Defect) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[41]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4323,7 +4387,7 @@ func (x *Defect) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Defect.ProtoReflect.Descriptor instead.
 func (*Defect) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{41}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *Defect) GetIndex() uint64 {
@@ -4376,7 +4440,7 @@ type Collection struct {
 
 func (x *Collection) Reset() {
 	*x = Collection{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[42]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4388,7 +4452,7 @@ func (x *Collection) String() string {
 func (*Collection) ProtoMessage() {}
 
 func (x *Collection) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[42]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4401,7 +4465,7 @@ func (x *Collection) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Collection.ProtoReflect.Descriptor instead.
 func (*Collection) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{42}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *Collection) GetRequested() *CycleRequest {
@@ -4462,7 +4526,7 @@ type Linking struct {
 
 func (x *Linking) Reset() {
 	*x = Linking{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[43]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4474,7 +4538,7 @@ func (x *Linking) String() string {
 func (*Linking) ProtoMessage() {}
 
 func (x *Linking) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[43]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4487,7 +4551,7 @@ func (x *Linking) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Linking.ProtoReflect.Descriptor instead.
 func (*Linking) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{43}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *Linking) GetAfter() []byte {
@@ -4530,7 +4594,7 @@ type CycleRequest struct {
 
 func (x *CycleRequest) Reset() {
 	*x = CycleRequest{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[44]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4542,7 +4606,7 @@ func (x *CycleRequest) String() string {
 func (*CycleRequest) ProtoMessage() {}
 
 func (x *CycleRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[44]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4555,7 +4619,7 @@ func (x *CycleRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CycleRequest.ProtoReflect.Descriptor instead.
 func (*CycleRequest) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{44}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *CycleRequest) GetFirst() *Stamp {
@@ -4604,7 +4668,7 @@ type Cycle struct {
 
 func (x *Cycle) Reset() {
 	*x = Cycle{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[45]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4616,7 +4680,7 @@ func (x *Cycle) String() string {
 func (*Cycle) ProtoMessage() {}
 
 func (x *Cycle) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[45]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4629,7 +4693,7 @@ func (x *Cycle) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cycle.ProtoReflect.Descriptor instead.
 func (*Cycle) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{45}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *Cycle) GetBegun() *Stamp {
@@ -4744,7 +4808,7 @@ type CycleCount struct {
 
 func (x *CycleCount) Reset() {
 	*x = CycleCount{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[46]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4756,7 +4820,7 @@ func (x *CycleCount) String() string {
 func (*CycleCount) ProtoMessage() {}
 
 func (x *CycleCount) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[46]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4769,7 +4833,7 @@ func (x *CycleCount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CycleCount.ProtoReflect.Descriptor instead.
 func (*CycleCount) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{46}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *CycleCount) GetMarked() int64 {
@@ -4860,7 +4924,7 @@ type CycleKept struct {
 
 func (x *CycleKept) Reset() {
 	*x = CycleKept{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[47]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4872,7 +4936,7 @@ func (x *CycleKept) String() string {
 func (*CycleKept) ProtoMessage() {}
 
 func (x *CycleKept) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[47]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4885,7 +4949,7 @@ func (x *CycleKept) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CycleKept.ProtoReflect.Descriptor instead.
 func (*CycleKept) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{47}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *CycleKept) GetKeys() int64 {
@@ -4955,7 +5019,7 @@ type Backup struct {
 
 func (x *Backup) Reset() {
 	*x = Backup{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[48]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4967,7 +5031,7 @@ func (x *Backup) String() string {
 func (*Backup) ProtoMessage() {}
 
 func (x *Backup) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[48]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4980,7 +5044,7 @@ func (x *Backup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Backup.ProtoReflect.Descriptor instead.
 func (*Backup) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{48}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *Backup) GetState() BackupState {
@@ -5085,7 +5149,7 @@ type Departed struct {
 
 func (x *Departed) Reset() {
 	*x = Departed{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[49]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5097,7 +5161,7 @@ func (x *Departed) String() string {
 func (*Departed) ProtoMessage() {}
 
 func (x *Departed) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[49]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5110,7 +5174,7 @@ func (x *Departed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Departed.ProtoReflect.Descriptor instead.
 func (*Departed) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{49}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *Departed) GetSince() int64 {
@@ -5129,7 +5193,7 @@ const file_pontoon_meta_v1_state_proto_rawDesc = "" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12!\n" +
 	"\fcluster_time\x18\x02 \x01(\x03R\vclusterTime\x12\x1b\n" +
 	"\twall_time\x18\x03 \x01(\x03R\bwallTime\x12\x14\n" +
-	"\x05actor\x18\x04 \x01(\tR\x05actor\"\x89\x04\n" +
+	"\x05actor\x18\x04 \x01(\tR\x05actor\"\xc3\x04\n" +
 	"\x06System\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x14\n" +
@@ -5148,7 +5212,11 @@ const file_pontoon_meta_v1_state_proto_rawDesc = "" +
 	"\askipped\x18\r \x01(\x03R\askipped\x12\x1c\n" +
 	"\tunmetered\x18\x0e \x01(\fR\tunmetered\x12\x1c\n" +
 	"\tunordered\x18\x0f \x01(\fR\tunordered\x12.\n" +
-	"\x12member_incarnation\x18\xe0\x03 \x01(\x04R\x11memberIncarnation\"\xf7\x01\n" +
+	"\x12member_incarnation\x18\xe0\x03 \x01(\x04R\x11memberIncarnation\x128\n" +
+	"\trecovered\x18\x10 \x01(\v2\x1a.pontoon.meta.v1.RecoveredR\trecovered\"9\n" +
+	"\tRecovered\x12\x14\n" +
+	"\x05index\x18\x01 \x01(\x04R\x05index\x12\x16\n" +
+	"\x06paused\x18\x02 \x01(\bR\x06paused\"\xf7\x01\n" +
 	"\bRestored\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x14\n" +
@@ -5681,7 +5749,7 @@ func file_pontoon_meta_v1_state_proto_rawDescGZIP() []byte {
 }
 
 var file_pontoon_meta_v1_state_proto_enumTypes = make([]protoimpl.EnumInfo, 9)
-var file_pontoon_meta_v1_state_proto_msgTypes = make([]protoimpl.MessageInfo, 50)
+var file_pontoon_meta_v1_state_proto_msgTypes = make([]protoimpl.MessageInfo, 51)
 var file_pontoon_meta_v1_state_proto_goTypes = []any{
 	(RepositoryKind)(0),    // 0: pontoon.meta.v1.RepositoryKind
 	(ManifestNature)(0),    // 1: pontoon.meta.v1.ManifestNature
@@ -5694,116 +5762,118 @@ var file_pontoon_meta_v1_state_proto_goTypes = []any{
 	(BackupState)(0),       // 8: pontoon.meta.v1.BackupState
 	(*Stamp)(nil),          // 9: pontoon.meta.v1.Stamp
 	(*System)(nil),         // 10: pontoon.meta.v1.System
-	(*Restored)(nil),       // 11: pontoon.meta.v1.Restored
-	(*Settings)(nil),       // 12: pontoon.meta.v1.Settings
-	(*Trash)(nil),          // 13: pontoon.meta.v1.Trash
-	(*Window)(nil),         // 14: pontoon.meta.v1.Window
-	(*Clock)(nil),          // 15: pontoon.meta.v1.Clock
-	(*Repository)(nil),     // 16: pontoon.meta.v1.Repository
-	(*Usage)(nil),          // 17: pontoon.meta.v1.Usage
-	(*Annotation)(nil),     // 18: pontoon.meta.v1.Annotation
-	(*ManifestBody)(nil),   // 19: pontoon.meta.v1.ManifestBody
-	(*Manifest)(nil),       // 20: pontoon.meta.v1.Manifest
-	(*ManifestCopy)(nil),   // 21: pontoon.meta.v1.ManifestCopy
-	(*Tag)(nil),            // 22: pontoon.meta.v1.Tag
-	(*PushTime)(nil),       // 23: pontoon.meta.v1.PushTime
-	(*Provenance)(nil),     // 24: pontoon.meta.v1.Provenance
-	(*Blob)(nil),           // 25: pontoon.meta.v1.Blob
-	(*Grace)(nil),          // 26: pontoon.meta.v1.Grace
-	(*Object)(nil),         // 27: pontoon.meta.v1.Object
-	(*Uploading)(nil),      // 28: pontoon.meta.v1.Uploading
-	(*Live)(nil),           // 29: pontoon.meta.v1.Live
-	(*Condemned)(nil),      // 30: pontoon.meta.v1.Condemned
-	(*Referrer)(nil),       // 31: pontoon.meta.v1.Referrer
-	(*Part)(nil),           // 32: pontoon.meta.v1.Part
-	(*Piece)(nil),          // 33: pontoon.meta.v1.Piece
-	(*Upload)(nil),         // 34: pontoon.meta.v1.Upload
-	(*PartPage)(nil),       // 35: pontoon.meta.v1.PartPage
-	(*Lock)(nil),           // 36: pontoon.meta.v1.Lock
-	(*FencingTokens)(nil),  // 37: pontoon.meta.v1.FencingTokens
-	(*TokenSeries)(nil),    // 38: pontoon.meta.v1.TokenSeries
-	(*Event)(nil),          // 39: pontoon.meta.v1.Event
-	(*NewFindings)(nil),    // 40: pontoon.meta.v1.NewFindings
-	(*NewFinding)(nil),     // 41: pontoon.meta.v1.NewFinding
-	(*Cursor)(nil),         // 42: pontoon.meta.v1.Cursor
-	(*AuditRetention)(nil), // 43: pontoon.meta.v1.AuditRetention
-	(*Node)(nil),           // 44: pontoon.meta.v1.Node
-	(*OriginRow)(nil),      // 45: pontoon.meta.v1.OriginRow
-	(*Pulls)(nil),          // 46: pontoon.meta.v1.Pulls
-	(*Applied)(nil),        // 47: pontoon.meta.v1.Applied
-	(*Witness)(nil),        // 48: pontoon.meta.v1.Witness
-	(*Chain)(nil),          // 49: pontoon.meta.v1.Chain
-	(*Defect)(nil),         // 50: pontoon.meta.v1.Defect
-	(*Collection)(nil),     // 51: pontoon.meta.v1.Collection
-	(*Linking)(nil),        // 52: pontoon.meta.v1.Linking
-	(*CycleRequest)(nil),   // 53: pontoon.meta.v1.CycleRequest
-	(*Cycle)(nil),          // 54: pontoon.meta.v1.Cycle
-	(*CycleCount)(nil),     // 55: pontoon.meta.v1.CycleCount
-	(*CycleKept)(nil),      // 56: pontoon.meta.v1.CycleKept
-	(*Backup)(nil),         // 57: pontoon.meta.v1.Backup
-	(*Departed)(nil),       // 58: pontoon.meta.v1.Departed
-	(*AnomalyAlert)(nil),   // 59: pontoon.meta.v1.AnomalyAlert
-	(Kind)(0),              // 60: pontoon.meta.v1.Kind
+	(*Recovered)(nil),      // 11: pontoon.meta.v1.Recovered
+	(*Restored)(nil),       // 12: pontoon.meta.v1.Restored
+	(*Settings)(nil),       // 13: pontoon.meta.v1.Settings
+	(*Trash)(nil),          // 14: pontoon.meta.v1.Trash
+	(*Window)(nil),         // 15: pontoon.meta.v1.Window
+	(*Clock)(nil),          // 16: pontoon.meta.v1.Clock
+	(*Repository)(nil),     // 17: pontoon.meta.v1.Repository
+	(*Usage)(nil),          // 18: pontoon.meta.v1.Usage
+	(*Annotation)(nil),     // 19: pontoon.meta.v1.Annotation
+	(*ManifestBody)(nil),   // 20: pontoon.meta.v1.ManifestBody
+	(*Manifest)(nil),       // 21: pontoon.meta.v1.Manifest
+	(*ManifestCopy)(nil),   // 22: pontoon.meta.v1.ManifestCopy
+	(*Tag)(nil),            // 23: pontoon.meta.v1.Tag
+	(*PushTime)(nil),       // 24: pontoon.meta.v1.PushTime
+	(*Provenance)(nil),     // 25: pontoon.meta.v1.Provenance
+	(*Blob)(nil),           // 26: pontoon.meta.v1.Blob
+	(*Grace)(nil),          // 27: pontoon.meta.v1.Grace
+	(*Object)(nil),         // 28: pontoon.meta.v1.Object
+	(*Uploading)(nil),      // 29: pontoon.meta.v1.Uploading
+	(*Live)(nil),           // 30: pontoon.meta.v1.Live
+	(*Condemned)(nil),      // 31: pontoon.meta.v1.Condemned
+	(*Referrer)(nil),       // 32: pontoon.meta.v1.Referrer
+	(*Part)(nil),           // 33: pontoon.meta.v1.Part
+	(*Piece)(nil),          // 34: pontoon.meta.v1.Piece
+	(*Upload)(nil),         // 35: pontoon.meta.v1.Upload
+	(*PartPage)(nil),       // 36: pontoon.meta.v1.PartPage
+	(*Lock)(nil),           // 37: pontoon.meta.v1.Lock
+	(*FencingTokens)(nil),  // 38: pontoon.meta.v1.FencingTokens
+	(*TokenSeries)(nil),    // 39: pontoon.meta.v1.TokenSeries
+	(*Event)(nil),          // 40: pontoon.meta.v1.Event
+	(*NewFindings)(nil),    // 41: pontoon.meta.v1.NewFindings
+	(*NewFinding)(nil),     // 42: pontoon.meta.v1.NewFinding
+	(*Cursor)(nil),         // 43: pontoon.meta.v1.Cursor
+	(*AuditRetention)(nil), // 44: pontoon.meta.v1.AuditRetention
+	(*Node)(nil),           // 45: pontoon.meta.v1.Node
+	(*OriginRow)(nil),      // 46: pontoon.meta.v1.OriginRow
+	(*Pulls)(nil),          // 47: pontoon.meta.v1.Pulls
+	(*Applied)(nil),        // 48: pontoon.meta.v1.Applied
+	(*Witness)(nil),        // 49: pontoon.meta.v1.Witness
+	(*Chain)(nil),          // 50: pontoon.meta.v1.Chain
+	(*Defect)(nil),         // 51: pontoon.meta.v1.Defect
+	(*Collection)(nil),     // 52: pontoon.meta.v1.Collection
+	(*Linking)(nil),        // 53: pontoon.meta.v1.Linking
+	(*CycleRequest)(nil),   // 54: pontoon.meta.v1.CycleRequest
+	(*Cycle)(nil),          // 55: pontoon.meta.v1.Cycle
+	(*CycleCount)(nil),     // 56: pontoon.meta.v1.CycleCount
+	(*CycleKept)(nil),      // 57: pontoon.meta.v1.CycleKept
+	(*Backup)(nil),         // 58: pontoon.meta.v1.Backup
+	(*Departed)(nil),       // 59: pontoon.meta.v1.Departed
+	(*AnomalyAlert)(nil),   // 60: pontoon.meta.v1.AnomalyAlert
+	(Kind)(0),              // 61: pontoon.meta.v1.Kind
 }
 var file_pontoon_meta_v1_state_proto_depIdxs = []int32{
-	12, // 0: pontoon.meta.v1.System.settings:type_name -> pontoon.meta.v1.Settings
-	11, // 1: pontoon.meta.v1.System.restored:type_name -> pontoon.meta.v1.Restored
-	13, // 2: pontoon.meta.v1.Settings.trash:type_name -> pontoon.meta.v1.Trash
-	14, // 3: pontoon.meta.v1.Trash.windows:type_name -> pontoon.meta.v1.Window
-	9,  // 4: pontoon.meta.v1.Repository.created:type_name -> pontoon.meta.v1.Stamp
-	0,  // 5: pontoon.meta.v1.Repository.kind:type_name -> pontoon.meta.v1.RepositoryKind
-	9,  // 6: pontoon.meta.v1.Usage.created:type_name -> pontoon.meta.v1.Stamp
-	9,  // 7: pontoon.meta.v1.Manifest.pushed:type_name -> pontoon.meta.v1.Stamp
-	18, // 8: pontoon.meta.v1.Manifest.annotations:type_name -> pontoon.meta.v1.Annotation
-	21, // 9: pontoon.meta.v1.Manifest.copy:type_name -> pontoon.meta.v1.ManifestCopy
-	1,  // 10: pontoon.meta.v1.Manifest.nature:type_name -> pontoon.meta.v1.ManifestNature
-	9,  // 11: pontoon.meta.v1.Tag.pushed:type_name -> pontoon.meta.v1.Stamp
-	9,  // 12: pontoon.meta.v1.Tag.since:type_name -> pontoon.meta.v1.Stamp
-	24, // 13: pontoon.meta.v1.Tag.provenance:type_name -> pontoon.meta.v1.Provenance
-	23, // 14: pontoon.meta.v1.Tag.push_time:type_name -> pontoon.meta.v1.PushTime
-	2,  // 15: pontoon.meta.v1.PushTime.basis:type_name -> pontoon.meta.v1.PushBasis
-	28, // 16: pontoon.meta.v1.Object.uploading:type_name -> pontoon.meta.v1.Uploading
-	29, // 17: pontoon.meta.v1.Object.live:type_name -> pontoon.meta.v1.Live
-	30, // 18: pontoon.meta.v1.Object.condemned:type_name -> pontoon.meta.v1.Condemned
-	18, // 19: pontoon.meta.v1.Referrer.annotations:type_name -> pontoon.meta.v1.Annotation
-	9,  // 20: pontoon.meta.v1.Upload.opened:type_name -> pontoon.meta.v1.Stamp
-	32, // 21: pontoon.meta.v1.Upload.parts:type_name -> pontoon.meta.v1.Part
-	33, // 22: pontoon.meta.v1.Upload.pieces:type_name -> pontoon.meta.v1.Piece
-	3,  // 23: pontoon.meta.v1.Upload.outcome:type_name -> pontoon.meta.v1.UploadOutcome
-	34, // 24: pontoon.meta.v1.Upload.second:type_name -> pontoon.meta.v1.Upload
-	32, // 25: pontoon.meta.v1.PartPage.parts:type_name -> pontoon.meta.v1.Part
-	9,  // 26: pontoon.meta.v1.Lock.acquired:type_name -> pontoon.meta.v1.Stamp
-	38, // 27: pontoon.meta.v1.FencingTokens.series:type_name -> pontoon.meta.v1.TokenSeries
-	4,  // 28: pontoon.meta.v1.Event.action:type_name -> pontoon.meta.v1.Action
-	24, // 29: pontoon.meta.v1.Event.provenance:type_name -> pontoon.meta.v1.Provenance
-	40, // 30: pontoon.meta.v1.Event.findings:type_name -> pontoon.meta.v1.NewFindings
-	59, // 31: pontoon.meta.v1.Event.anomaly:type_name -> pontoon.meta.v1.AnomalyAlert
-	41, // 32: pontoon.meta.v1.NewFindings.worst:type_name -> pontoon.meta.v1.NewFinding
-	9,  // 33: pontoon.meta.v1.AuditRetention.set:type_name -> pontoon.meta.v1.Stamp
-	60, // 34: pontoon.meta.v1.Defect.kind:type_name -> pontoon.meta.v1.Kind
-	53, // 35: pontoon.meta.v1.Collection.requested:type_name -> pontoon.meta.v1.CycleRequest
-	54, // 36: pontoon.meta.v1.Collection.running:type_name -> pontoon.meta.v1.Cycle
-	52, // 37: pontoon.meta.v1.Collection.linking:type_name -> pontoon.meta.v1.Linking
-	9,  // 38: pontoon.meta.v1.Linking.ended:type_name -> pontoon.meta.v1.Stamp
-	9,  // 39: pontoon.meta.v1.CycleRequest.first:type_name -> pontoon.meta.v1.Stamp
-	9,  // 40: pontoon.meta.v1.CycleRequest.last:type_name -> pontoon.meta.v1.Stamp
-	9,  // 41: pontoon.meta.v1.Cycle.begun:type_name -> pontoon.meta.v1.Stamp
-	5,  // 42: pontoon.meta.v1.Cycle.trigger:type_name -> pontoon.meta.v1.CycleTrigger
-	6,  // 43: pontoon.meta.v1.Cycle.phase:type_name -> pontoon.meta.v1.CyclePhase
-	55, // 44: pontoon.meta.v1.Cycle.count:type_name -> pontoon.meta.v1.CycleCount
-	56, // 45: pontoon.meta.v1.Cycle.kept:type_name -> pontoon.meta.v1.CycleKept
-	7,  // 46: pontoon.meta.v1.Cycle.outcome:type_name -> pontoon.meta.v1.CycleOutcome
-	9,  // 47: pontoon.meta.v1.Cycle.ended:type_name -> pontoon.meta.v1.Stamp
-	53, // 48: pontoon.meta.v1.Cycle.request:type_name -> pontoon.meta.v1.CycleRequest
-	8,  // 49: pontoon.meta.v1.Backup.state:type_name -> pontoon.meta.v1.BackupState
-	9,  // 50: pontoon.meta.v1.Backup.opened:type_name -> pontoon.meta.v1.Stamp
-	9,  // 51: pontoon.meta.v1.Backup.completed:type_name -> pontoon.meta.v1.Stamp
-	9,  // 52: pontoon.meta.v1.Backup.retired:type_name -> pontoon.meta.v1.Stamp
-	53, // [53:53] is the sub-list for method output_type
-	53, // [53:53] is the sub-list for method input_type
-	53, // [53:53] is the sub-list for extension type_name
-	53, // [53:53] is the sub-list for extension extendee
-	0,  // [0:53] is the sub-list for field type_name
+	13, // 0: pontoon.meta.v1.System.settings:type_name -> pontoon.meta.v1.Settings
+	12, // 1: pontoon.meta.v1.System.restored:type_name -> pontoon.meta.v1.Restored
+	11, // 2: pontoon.meta.v1.System.recovered:type_name -> pontoon.meta.v1.Recovered
+	14, // 3: pontoon.meta.v1.Settings.trash:type_name -> pontoon.meta.v1.Trash
+	15, // 4: pontoon.meta.v1.Trash.windows:type_name -> pontoon.meta.v1.Window
+	9,  // 5: pontoon.meta.v1.Repository.created:type_name -> pontoon.meta.v1.Stamp
+	0,  // 6: pontoon.meta.v1.Repository.kind:type_name -> pontoon.meta.v1.RepositoryKind
+	9,  // 7: pontoon.meta.v1.Usage.created:type_name -> pontoon.meta.v1.Stamp
+	9,  // 8: pontoon.meta.v1.Manifest.pushed:type_name -> pontoon.meta.v1.Stamp
+	19, // 9: pontoon.meta.v1.Manifest.annotations:type_name -> pontoon.meta.v1.Annotation
+	22, // 10: pontoon.meta.v1.Manifest.copy:type_name -> pontoon.meta.v1.ManifestCopy
+	1,  // 11: pontoon.meta.v1.Manifest.nature:type_name -> pontoon.meta.v1.ManifestNature
+	9,  // 12: pontoon.meta.v1.Tag.pushed:type_name -> pontoon.meta.v1.Stamp
+	9,  // 13: pontoon.meta.v1.Tag.since:type_name -> pontoon.meta.v1.Stamp
+	25, // 14: pontoon.meta.v1.Tag.provenance:type_name -> pontoon.meta.v1.Provenance
+	24, // 15: pontoon.meta.v1.Tag.push_time:type_name -> pontoon.meta.v1.PushTime
+	2,  // 16: pontoon.meta.v1.PushTime.basis:type_name -> pontoon.meta.v1.PushBasis
+	29, // 17: pontoon.meta.v1.Object.uploading:type_name -> pontoon.meta.v1.Uploading
+	30, // 18: pontoon.meta.v1.Object.live:type_name -> pontoon.meta.v1.Live
+	31, // 19: pontoon.meta.v1.Object.condemned:type_name -> pontoon.meta.v1.Condemned
+	19, // 20: pontoon.meta.v1.Referrer.annotations:type_name -> pontoon.meta.v1.Annotation
+	9,  // 21: pontoon.meta.v1.Upload.opened:type_name -> pontoon.meta.v1.Stamp
+	33, // 22: pontoon.meta.v1.Upload.parts:type_name -> pontoon.meta.v1.Part
+	34, // 23: pontoon.meta.v1.Upload.pieces:type_name -> pontoon.meta.v1.Piece
+	3,  // 24: pontoon.meta.v1.Upload.outcome:type_name -> pontoon.meta.v1.UploadOutcome
+	35, // 25: pontoon.meta.v1.Upload.second:type_name -> pontoon.meta.v1.Upload
+	33, // 26: pontoon.meta.v1.PartPage.parts:type_name -> pontoon.meta.v1.Part
+	9,  // 27: pontoon.meta.v1.Lock.acquired:type_name -> pontoon.meta.v1.Stamp
+	39, // 28: pontoon.meta.v1.FencingTokens.series:type_name -> pontoon.meta.v1.TokenSeries
+	4,  // 29: pontoon.meta.v1.Event.action:type_name -> pontoon.meta.v1.Action
+	25, // 30: pontoon.meta.v1.Event.provenance:type_name -> pontoon.meta.v1.Provenance
+	41, // 31: pontoon.meta.v1.Event.findings:type_name -> pontoon.meta.v1.NewFindings
+	60, // 32: pontoon.meta.v1.Event.anomaly:type_name -> pontoon.meta.v1.AnomalyAlert
+	42, // 33: pontoon.meta.v1.NewFindings.worst:type_name -> pontoon.meta.v1.NewFinding
+	9,  // 34: pontoon.meta.v1.AuditRetention.set:type_name -> pontoon.meta.v1.Stamp
+	61, // 35: pontoon.meta.v1.Defect.kind:type_name -> pontoon.meta.v1.Kind
+	54, // 36: pontoon.meta.v1.Collection.requested:type_name -> pontoon.meta.v1.CycleRequest
+	55, // 37: pontoon.meta.v1.Collection.running:type_name -> pontoon.meta.v1.Cycle
+	53, // 38: pontoon.meta.v1.Collection.linking:type_name -> pontoon.meta.v1.Linking
+	9,  // 39: pontoon.meta.v1.Linking.ended:type_name -> pontoon.meta.v1.Stamp
+	9,  // 40: pontoon.meta.v1.CycleRequest.first:type_name -> pontoon.meta.v1.Stamp
+	9,  // 41: pontoon.meta.v1.CycleRequest.last:type_name -> pontoon.meta.v1.Stamp
+	9,  // 42: pontoon.meta.v1.Cycle.begun:type_name -> pontoon.meta.v1.Stamp
+	5,  // 43: pontoon.meta.v1.Cycle.trigger:type_name -> pontoon.meta.v1.CycleTrigger
+	6,  // 44: pontoon.meta.v1.Cycle.phase:type_name -> pontoon.meta.v1.CyclePhase
+	56, // 45: pontoon.meta.v1.Cycle.count:type_name -> pontoon.meta.v1.CycleCount
+	57, // 46: pontoon.meta.v1.Cycle.kept:type_name -> pontoon.meta.v1.CycleKept
+	7,  // 47: pontoon.meta.v1.Cycle.outcome:type_name -> pontoon.meta.v1.CycleOutcome
+	9,  // 48: pontoon.meta.v1.Cycle.ended:type_name -> pontoon.meta.v1.Stamp
+	54, // 49: pontoon.meta.v1.Cycle.request:type_name -> pontoon.meta.v1.CycleRequest
+	8,  // 50: pontoon.meta.v1.Backup.state:type_name -> pontoon.meta.v1.BackupState
+	9,  // 51: pontoon.meta.v1.Backup.opened:type_name -> pontoon.meta.v1.Stamp
+	9,  // 52: pontoon.meta.v1.Backup.completed:type_name -> pontoon.meta.v1.Stamp
+	9,  // 53: pontoon.meta.v1.Backup.retired:type_name -> pontoon.meta.v1.Stamp
+	54, // [54:54] is the sub-list for method output_type
+	54, // [54:54] is the sub-list for method input_type
+	54, // [54:54] is the sub-list for extension type_name
+	54, // [54:54] is the sub-list for extension extendee
+	0,  // [0:54] is the sub-list for field type_name
 }
 
 func init() { file_pontoon_meta_v1_state_proto_init() }
@@ -5813,7 +5883,7 @@ func file_pontoon_meta_v1_state_proto_init() {
 	}
 	file_pontoon_meta_v1_anomaly_proto_init()
 	file_pontoon_meta_v1_refusal_proto_init()
-	file_pontoon_meta_v1_state_proto_msgTypes[18].OneofWrappers = []any{
+	file_pontoon_meta_v1_state_proto_msgTypes[19].OneofWrappers = []any{
 		(*Object_Uploading)(nil),
 		(*Object_Live)(nil),
 		(*Object_Condemned)(nil),
@@ -5824,7 +5894,7 @@ func file_pontoon_meta_v1_state_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pontoon_meta_v1_state_proto_rawDesc), len(file_pontoon_meta_v1_state_proto_rawDesc)),
 			NumEnums:      9,
-			NumMessages:   50,
+			NumMessages:   51,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
