@@ -42,10 +42,14 @@ type Recovery struct {
 	KeepVersion bool
 	// TakeOwnership lets the cluster take over the stores of its earlier incarnations, and start without a pause.
 	TakeOwnership bool
-	// Taken is an incarnation that already has backups, or 0. Recover does not use its number.
+	// Taken is the highest incarnation that already has backups, or 0. Recover chooses a higher one.
 	Taken uint64
 	// Finalized is set if Recover has raised the command version.
 	Finalized bool
+	// DiscardedFrom and DiscardedThrough are the range of uncommitted entries that Replay has overwritten, or 0.
+	DiscardedFrom, DiscardedThrough uint64
+	// Kept lists the directories in which Replay has saved the previous state and log.
+	Kept []string
 	storage
 	roster *roster
 	term   uint64
@@ -126,10 +130,7 @@ func (r *Recovery) Recover(wall time.Time) error {
 		return fmt.Errorf("read cluster: %w", err)
 	}
 	ident, err := r.dir.updateIdentity(func(i *identity) bool {
-		i.Incarnation = max(i.Incarnation, system.GetIncarnation()) + 1
-		if i.Incarnation == r.Taken {
-			i.Incarnation++
-		}
+		i.Incarnation = max(i.Incarnation, system.GetIncarnation(), r.Taken) + 1
 		i.Departed, i.YieldedTo = nil, ""
 		return true
 	})
@@ -146,7 +147,7 @@ func (r *Recovery) Recover(wall time.Time) error {
 	}
 	keep := r.KeepVersion && system.GetVersion() >= versionOfLife
 	r.Finalized = system.GetVersion() < CommandVersion && !keep
-	entry, err := ledger.EncodeEntry(clock, wall.UnixNano(), r.commands(system, log.configuration, ident.Incarnation)...)
+	entry, err := ledger.EncodeEntry(clock, wall.UnixNano(), r.commands(system, log.configuration, ident.Incarnation, wall)...)
 	if err != nil {
 		return fmt.Errorf("encode commands: %w", err)
 	}
@@ -162,7 +163,7 @@ func (r *Recovery) Recover(wall time.Time) error {
 
 // commands returns the commands that remove the other nodes and start the new incarnation. They may raise the command
 // version, because no node with an older release remains.
-func (r *Recovery) commands(system *metav1.System, config raft.Configuration, incarnation uint64) []*metav1.Command {
+func (r *Recovery) commands(system *metav1.System, config raft.Configuration, incarnation uint64, wall time.Time) []*metav1.Command {
 	var all []*metav1.Command
 	self, others := &metav1.Node{Id: r.NodeID}, map[string]bool{}
 	for _, m := range r.roster.nodes() {
@@ -185,7 +186,7 @@ func (r *Recovery) commands(system *metav1.System, config raft.Configuration, in
 		all = append(all, &metav1.Command{Kind: &metav1.Command_RaiseVersion{RaiseVersion: &metav1.RaiseVersion{Version: CommandVersion}}})
 	}
 	all = append(all, &metav1.Command{Kind: &metav1.Command_RaiseIncarnation{RaiseIncarnation: &metav1.RaiseIncarnation{
-		Incarnation: incarnation, NodeId: r.NodeID, Life: nextLife(system.GetLife(), !r.TakeOwnership),
+		Incarnation: incarnation, NodeId: r.NodeID, Life: nextLife(system.GetLife(), !r.TakeOwnership, wall),
 	}}})
 	for _, c := range all {
 		c.Envelope = job.Envelope("system:recover", r.NodeID)
@@ -207,12 +208,12 @@ const maxLifeElements = 7
 // nextLife returns the life (the lineage of recoveries) of a new incarnation: the previous life followed by a random
 // element. If two directories are recovered separately, neither life descends from the other, so only one of them can
 // take over the store's ownership marker (GC-9).
-func nextLife(before string, guest bool) string {
+func nextLife(before string, guest bool, wall time.Time) string {
 	var elements []string
 	if before != "" {
 		elements = strings.Split(before, ".")
 	}
-	element := randomID()
+	element := meta.DateLife(randomID()[:18], wall.UnixNano())
 	if guest {
 		element = meta.GuestLifePrefix + element[len(meta.GuestLifePrefix):]
 	}

@@ -229,13 +229,13 @@ func TestARecoveryByANewerReleaseRaisesTheVersion(t *testing.T) {
 }
 
 func TestNextLifeIncludesItsPredecessor(t *testing.T) {
-	first, apart := nextLife("", true), nextLife("", true)
+	first, apart := nextLife("", true, time.Now()), nextLife("", true, time.Now())
 	if first == apart || strings.Contains(first, ".") {
 		t.Errorf("two lives that begin apart are %s and %s", first, apart)
 	}
 	life := first
 	for i := range 20 {
-		next := nextLife(life, i%2 == 0)
+		next := nextLife(life, i%2 == 0, time.Now())
 		if len(next) > 255 || !strings.Contains(next, life[strings.LastIndexByte(life, '.')+1:]+".") {
 			t.Fatalf("recovery %d made %s of %s", i, next, life)
 		}

@@ -121,6 +121,11 @@ func (s *storage) summarizeLog() (logSummary, error) {
 	if err != nil {
 		return logSummary{}, fmt.Errorf("read the end of the log: %w", err)
 	}
+	return s.summarizeLogThrough(last)
+}
+
+// summarizeLogThrough is like summarizeLog, but ignores the entries after last.
+func (s *storage) summarizeLogThrough(last uint64) (logSummary, error) {
 	w := s.state.Witness()
 	for i := last; i > w.GetIndex(); i-- {
 		var entry raft.Log

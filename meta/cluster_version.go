@@ -1,6 +1,7 @@
 package meta
 
 import (
+	"strconv"
 	"strings"
 
 	"google.golang.org/protobuf/proto"
@@ -75,6 +76,16 @@ const GuestLifePrefix = "guest-"
 // IsGuestLife reports whether the last element of life has GuestLifePrefix.
 func IsGuestLife(life string) bool {
 	return strings.HasPrefix(life[strings.LastIndexByte(life, '.')+1:], GuestLifePrefix)
+}
+
+// DateLife appends the wall time of a recovery to an element of a life, which records it before an upgrade is finalized too.
+func DateLife(element string, wall int64) string { return element + "_" + strconv.FormatInt(wall, 36) }
+
+// LifeWallTime returns the time that DateLife has added to the last element of life, or 0.
+func LifeWallTime(life string) int64 {
+	_, digits, _ := strings.Cut(life[strings.LastIndexByte(life, '.')+1:], "_")
+	wall, _ := strconv.ParseInt(digits, 36, 64) // 0 without digits
+	return wall
 }
 
 // raiseIncarnation starts a new incarnation of the cluster after a recovery. Members of the previous incarnation no

@@ -91,8 +91,8 @@ func CheckNotExchanged(ctx context.Context, cluster string, primary, second blob
 	return nil
 }
 
-// CheckAbandoned returns an error if a store is the replica of another cluster, which has written to it recently and after this
-// cluster was restored. Making it a primary store would end that cluster's replication.
+// CheckAbandoned returns an error if a store is the replica of another cluster or incarnation, which has written to it recently
+// and after this cluster was restored or recovered. Taking the store would end that cluster's replication.
 func CheckAbandoned(ctx context.Context, store blobs.Objects, system *metav1.System) error {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
@@ -100,9 +100,13 @@ func CheckAbandoned(ctx context.Context, store blobs.Objects, system *metav1.Sys
 	if errors.Is(err, blobs.ErrUnavailable) {
 		return err
 	}
-	foreign := err == nil && m.Failover == nil && m.Owner.Cluster != system.GetClusterId()
-	restored := time.Unix(0, system.GetRestored().GetRestoredWallTime())
-	if foreign && m.Written.After(restored) && m.isRecent() {
+	self := owner.OwnershipOf(system)
+	foreign := err == nil && m.Failover == nil && !m.Owner.Same(self) && !m.Owner.PassesTo(self)
+	forked := system.GetRestored().GetRestoredWallTime()
+	if m.Owner.Cluster == self.Cluster {
+		forked = meta.LifeWallTime(self.Life)
+	}
+	if foreign && m.Written.After(time.Unix(0, forked)) && m.isRecent() {
 		return fmt.Errorf("the store is the replica of cluster %.64q, which still writes to it: if this cluster replaces that cluster, "+
 			"stop it and try again after %v", m.Owner.Cluster, takeoverAfter+m.Idle)
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/pontoon-registry/pontoon/cluster/backup"
 	"github.com/pontoon-registry/pontoon/cluster/journal"
 	"github.com/pontoon-registry/pontoon/cluster/owner"
+	"github.com/pontoon-registry/pontoon/meta"
 )
 
 func (s *testStore) asDirectory(location string) *testStore {
@@ -284,5 +285,25 @@ func TestARestoredCopyMayNotOwnTheReplicaOfARunningCluster(t *testing.T) {
 		c.stop()
 		time.Sleep(takeoverAfter)
 		check(t, CheckAbandoned(t.Context(), c.replica, restored))
+	})
+}
+
+func TestARecoveredCopyMayNotClaimTheReplicaOfARunningCluster(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *testCluster) {
+		c.lead()
+		c.expectComplete(untilCopied)
+		recoverCopy := func() *testCluster {
+			copied := openCluster(t, c.load(c.status().Complete.Index), newTestStore(), c.replica)
+			copied.must(`raise_incarnation {incarnation: 2 node_id: "n1" life: %q}`, meta.DateLife(meta.GuestLifePrefix+"a", time.Now().UnixNano()))
+			copied.lead()
+			return copied
+		}
+		drill := recoverCopy()
+		time.Sleep(takeoverAfter)
+		if drill.node.Claim(t.Context()) == nil {
+			t.Fatal("a copy took the replica of a running cluster")
+		}
+		c.stop()
+		check(t, recoverCopy().node.Claim(t.Context()))
 	})
 }

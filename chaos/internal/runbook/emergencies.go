@@ -35,6 +35,7 @@ func recoverALostQuorum(s *Site, p *docpage.Page) {
 		s.T.Errorf("the output lacks the information needed to choose a node:\n%s", out)
 	}
 	left.MustRun(p.Command(2))
+	left.MustRun(p.Code("systemctl start pontoon"))
 	s.ExpectServing(1, left)
 	s.rejoin(lost)
 	left.MustRun(p.Code("pontoon gc verify"))

@@ -21,8 +21,8 @@ const (
 var (
 	// quotedCommand matches a command in advice. A command with a placeholder in capitals does not match.
 	quotedCommand = regexp.MustCompile("(?m)(?:`|run: )pontoon ([a-z0-9 -]+)(?:[`.:;]|$)")
-	// stepCommand matches a command in the steps that a restore prints.
-	stepCommand = regexp.MustCompile(`(?m)(?:^ +|: )pontoon ([a-z0-9 -]+)$`)
+	// stepCommand matches a command that ends a line in the steps that a restore prints, which `pontoon serve` does not.
+	stepCommand = regexp.MustCompile("(?m)(?:^ +|: `)pontoon ([a-z0-9 -]+?)(?: --config [^`\n]+)?`?$")
 	// intactIndex matches the point up to which a damaged backup can be restored.
 	intactIndex = regexp.MustCompile(`restore to index (\d+)`)
 	// showsStatus matches the commands that add nothing to the status.

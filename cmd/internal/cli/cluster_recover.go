@@ -25,11 +25,12 @@ func newClusterRecover(a *app) *cobra.Command {
 			"2. Run this command without --yes on each remaining node. It prints the node's log position and changes nothing.\n" +
 			"3. Choose the node with the highest last term. If terms are equal, choose the highest last index.\n" +
 			"4. On that node only, run this command with --yes, and start the node. It is now the only voter.\n" +
-			"   Its whole log is committed, including unacknowledged writes, and newer backups are replayed. Other changes are lost,\n" +
-			"   including revocations and changes to access rules: repeat the most recent ones.\n" +
+			"   Newer backups are replayed. Its log is committed, including unacknowledged writes that the backups do not overwrite.\n" +
+			"   Other changes are lost, including revocations and changes to access rules: repeat the most recent ones.\n" +
 			"5. Empty the data directories of all other nodes and start them. They join as new nodes.\n" +
 			"6. Unless this is a drill, run `pontoon gc take-ownership` and `pontoon cluster resume`. Until then, the cluster serves\n" +
-			"   pulls and pushes, but backs up, deletes and sends nothing. --take-ownership in step 4 replaces this step.\n\n" +
+			"   pulls and pushes, but backs up, deletes and sends nothing, except for ACME orders.\n" +
+			"   --take-ownership in step 4 replaces this step.\n\n" +
 			"Recovery increases the cluster's incarnation number, so an old member that returns is rejected.\n" +
 			"It also finalizes a pending upgrade, unless cluster.upgrade is manual.",
 		Example: "  pontoon cluster recover            # show the log position\n  pontoon cluster recover --yes      # on the chosen node",
@@ -73,8 +74,8 @@ func (a *app) recoverCluster(ctx context.Context, c *config.Config, yes, takeOwn
 	if r.Finalized {
 		_, _ = fmt.Fprintf(a.err, "finalized the upgrade to command version %d: older releases can no longer run\n", cluster.CommandVersion)
 	}
-	if yes && !takeOwnership {
-		defer a.writeStepsAfterRecovery(c)
+	if yes {
+		defer func() { err = errors.Join(err, a.writeStepsAfterRecovery(c, r)) }()
 	}
 	if a.wantsJSON() {
 		return a.showJSON(struct {
@@ -105,17 +106,42 @@ func (a *app) recoverCluster(ctx context.Context, c *config.Config, yes, takeOwn
 	return err
 }
 
+// versionOfRecoveryWait is the first command version at which every release keeps a recovered cluster waiting.
+const versionOfRecoveryWait = 12
+
 // writeStepsAfterRecovery prints the commands that a recovered cluster waits for.
-func (a *app) writeStepsAfterRecovery(c *config.Config) {
+func (a *app) writeStepsAfterRecovery(c *config.Config, r *cluster.Recovery) error {
+	system, err := r.System()
+	if err != nil {
+		return err
+	}
+	restored := system.GetRestored()
+	if r.TakeOwnership && r.Taken == 0 && !restored.GetPaused() {
+		return nil
+	}
+	if !r.TakeOwnership && !r.Finalized && system.GetVersion() < versionOfRecoveryWait {
+		_, _ = fmt.Fprintln(a.err, "warning: the upgrade is not finalized, and 0.4.0 and earlier take over the stores without waiting: "+
+			"run only this release until the cluster has taken ownership")
+	}
 	w := a.out
 	if a.wantsJSON() {
 		w = a.err
 	}
-	_, _ = fmt.Fprint(w, "\nThe cluster will serve pulls and pushes, but back up, delete and send nothing. "+
-		"Unless this is a drill, run after the start:\n  pontoon gc take-ownership\n  pontoon cluster resume\n")
+	reason := "The cluster will serve pulls and pushes, but back up, delete and send nothing, except for ACME orders."
+	if r.TakeOwnership {
+		reason = "--take-ownership is not enough, because of an earlier restore or recovery."
+	}
+	take := "pontoon gc take-ownership"
+	if r.Taken != 0 {
+		take += " --from " + r.ClusterID
+	} else if restored.GetPaused() {
+		take += " --from " + restored.GetClusterId()
+	}
+	_, _ = fmt.Fprintf(w, "\n%s\nUnless this is a drill, run after the start:\n  %s\n  pontoon cluster resume\n", reason, take)
 	if c.Replica.Configured() {
 		_, _ = fmt.Fprintln(w, "  pontoon storage claim-replica")
 	}
+	return nil
 }
 
 func writeLogPosition(w io.Writer, s cluster.Standing) {

@@ -11,6 +11,7 @@ import (
 	"github.com/pontoon-registry/pontoon/cluster/backup"
 	"github.com/pontoon-registry/pontoon/cmd/config"
 	"github.com/pontoon-registry/pontoon/cmd/internal/server"
+	"github.com/pontoon-registry/pontoon/meta"
 	"github.com/pontoon-registry/pontoon/meta/kv"
 )
 
@@ -20,6 +21,12 @@ func (a *app) replayBackups(ctx context.Context, c *config.Config, r *cluster.Re
 	if errors.Is(err, cluster.ErrNotReplayed) && c.Replica.Configured() {
 		_, _ = fmt.Fprintf(a.err, "warning: %v; trying the replica\n", err)
 		err = a.replayReplica(ctx, c, r)
+	}
+	if r.DiscardedFrom > 0 {
+		_, _ = fmt.Fprintf(a.err, "discarded entries %d to %d, which a later leader had overwritten\n", r.DiscardedFrom, r.DiscardedThrough)
+	}
+	for _, dir := range r.Kept {
+		_, _ = fmt.Fprintf(a.err, "the previous state and log are in %s: delete it after you have checked the recovered registry\n", dir)
 	}
 	if !errors.Is(err, cluster.ErrNotReplayed) || ctx.Err() != nil {
 		return err
@@ -74,7 +81,7 @@ func (a *app) replayArchive(ctx context.Context, archive blobs.Archive, r *clust
 	case err != nil:
 		return notReplayed(err)
 	case last.Incarnation > own.Incarnation:
-		r.Taken = last.Incarnation
+		r.Taken = max(r.Taken, last.Incarnation)
 		_, _ = fmt.Fprintf(a.err, "warning: the cluster has already continued as incarnation %d, whose changes this recovery omits. "+
 			"To keep them, move the data directory aside and run `pontoon backup restore latest --cluster %s`\n", r.Taken, r.ClusterID)
 	case last.Index > 0 && last.Index <= own.Index:
@@ -95,14 +102,36 @@ func (a *app) replayArchive(ctx context.Context, archive blobs.Archive, r *clust
 		_, err = backup.Load(ctx, snapshot, store, target, loadProgress(line, ""))
 		return err
 	}
-	err = r.Replay(load)
+	segments, err := a.sharedSegments(ctx, backup.OpenLog(archive, r.ClusterID, own.Incarnation), r.Standing)
+	if err != nil {
+		return notReplayed(err)
+	}
+	err = r.Replay(load, segments)
 	intact, damage := backup.IntactThrough(err)
 	if intact <= own.Index {
 		return err
 	}
 	target.Index = intact
-	if err := r.Replay(load); err != nil {
+	if err := r.Replay(load, segments); err != nil {
 		return err
 	}
 	return fmt.Errorf("%w beyond entry %d: %w", cluster.ErrNotReplayed, intact, damage)
+}
+
+// sharedSegments returns all segments that overlap the end of the node's log. Copies of a cluster may have archived the same range.
+func (a *app) sharedSegments(ctx context.Context, log *backup.Log, node cluster.Standing) (cluster.ArchivedSegments, error) {
+	all, err := log.Segments(ctx)
+	return func(yield func(uint64, []meta.LogEntry) bool) {
+		for _, listed := range all {
+			if listed.Last < node.Applied || listed.First > node.LastIndex {
+				continue
+			}
+			segment, err := log.Read(ctx, listed)
+			if err != nil {
+				_, _ = fmt.Fprintf(a.err, "warning: cannot compare the backup with the node's log: %v\n", err)
+			} else if !yield(segment.After, segment.Entries) {
+				return
+			}
+		}
+	}, err
 }

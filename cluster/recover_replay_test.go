@@ -1,0 +1,140 @@
+package cluster
+
+import (
+	"errors"
+	"testing"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/pontoon-registry/pontoon/cluster/ledger"
+	"github.com/pontoon-registry/pontoon/cluster/raftlog"
+	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/kv"
+)
+
+// youngDisk is a data directory that has a log, but has applied nothing.
+type youngDisk struct {
+	*Recovery
+	t *testing.T
+}
+
+// newYoungDisk returns a disk whose entries 2 and 3 are "shared" and "local", in term 1.
+func newYoungDisk(t *testing.T, peers ...string) youngDisk {
+	d := youngDisk{&Recovery{}, t}
+	path := t.TempDir()
+	var err error
+	d.dir, err = lockDirectory(path)
+	d.check(err)
+	ident, err := d.dir.updateIdentity(func(i *identity) bool {
+		i.ClusterID, i.Incarnation = "c", 1
+		return true
+	})
+	d.check(err)
+	config := soleVoter(ident.NodeID)
+	for _, id := range peers {
+		config.Servers = append(config.Servers, soleVoter(id).Servers...)
+	}
+	d.logs, err = raftlog.Open(raftlog.Config{Dir: path + "/raft", Fail: func(error) {}})
+	d.check(err)
+	d.check(d.logs.SetUint64([]byte(raftlog.TermKey), 1))
+	d.check(d.logs.StoreLog(&raft.Log{Index: 1, Term: 1, Type: raft.LogConfiguration, Data: raft.EncodeConfiguration(config)}))
+	d.check(d.Close())
+	d.Recovery, err = OpenRecovery(path)
+	d.check(err)
+	t.Cleanup(func() { d.check(d.Close()) })
+	d.write("shared")
+	d.write("local")
+	return d
+}
+
+func (d youngDisk) check(err error) {
+	d.t.Helper()
+	if err != nil {
+		d.t.Fatal(err)
+	}
+}
+
+func (d youngDisk) encode(value string) []byte {
+	data, err := ledger.EncodeEntry(0, 0, putNode("x", value))
+	d.check(err)
+	return data
+}
+
+func (d youngDisk) write(value string) {
+	d.check(d.logs.StoreLog(&raft.Log{Index: d.LastIndex + 1, Term: d.LastTerm, Type: raft.LogCommand, Data: d.encode(value)}))
+	d.check(d.loadStanding())
+}
+
+// replay replays an archive that ends at index 20. third is its entry 3, or empty for a no-op.
+func (d youngDisk) replay(term uint64, third string) error {
+	entries := []meta.LogEntry{{Index: 2, Term: 1, Data: d.encode("shared")}}
+	if third != "" {
+		entries = append(entries, meta.LogEntry{Index: 3, Term: term, Data: d.encode(third)})
+	}
+	entries = append(entries, meta.LogEntry{Index: 20, Term: term})
+	load := func(store *kv.Store) error {
+		s, err := meta.Open(store)
+		d.check(err)
+		_, err = s.Apply(entries)
+		return errors.Join(err, s.Close())
+	}
+	return d.Replay(load, func(yield func(uint64, []meta.LogEntry) bool) { yield(1, entries) })
+}
+
+func TestReplayOverwritesOnlyWhatRaftWould(t *testing.T) {
+	for name, c := range map[string]struct {
+		peers           []string
+		third           string
+		term, discarded uint64
+		want            error
+	}{
+		"same history":          {third: "local", term: 1},
+		"clone in a later term": {term: 2, want: errOtherHistory},
+		"clone in one term":     {peers: []string{"b", "c"}, third: "clone", term: 1, want: errOtherHistory},
+		"deposed leader":        {peers: []string{"b", "c"}, term: 2, discarded: 3},
+	} {
+		t.Run(name, func(t *testing.T) {
+			d := newYoungDisk(t, c.peers...)
+			d.check(d.Recover(time.Now())) // as if the archive had been unreadable
+			err := d.replay(c.term, c.third)
+			if !errors.Is(err, c.want) || (d.Applied == 20) != (err == nil) || d.DiscardedFrom != c.discarded {
+				t.Fatalf("got %v, applied %d, discarded from %d", err, d.Applied, d.DiscardedFrom)
+			}
+			if err != nil {
+				return
+			}
+			kept, err := OpenRecovery(d.Kept[0])
+			d.check(err)
+			d.check(kept.Close())
+			if kept.LastIndex != 5 {
+				t.Errorf("the kept log ends at %d, expected 5", kept.LastIndex)
+			}
+		})
+	}
+}
+
+func TestReplayKeepsWritesAfterAnUnappliedRecovery(t *testing.T) {
+	d := newYoungDisk(t)
+	d.check(d.Recover(time.Now()))
+	d.write("acknowledged")
+	d.check(d.Recover(time.Now()))
+	if err := d.replay(1, "local"); !errors.Is(err, errContinued) {
+		t.Errorf("got %v", err)
+	}
+}
+
+func TestReplayFindsTheIncarnationOfAYoungDisk(t *testing.T) {
+	if system, err := newYoungDisk(t).System(); err != nil || system.GetIncarnation() != 1 {
+		t.Errorf("got %v, %v", system, err)
+	}
+}
+
+func TestRecoveryExceedsTheArchivedIncarnations(t *testing.T) {
+	d := newYoungDisk(t)
+	d.Taken = 3
+	d.check(d.Recover(time.Now()))
+	if d.Incarnation != 4 {
+		t.Errorf("got incarnation %d, expected 4", d.Incarnation)
+	}
+}
