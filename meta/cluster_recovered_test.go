@@ -13,7 +13,7 @@ func TestARecoveryWithoutOwnershipPausesFromVersion12(t *testing.T) {
 	}{{11, "guest-a", false}, {12, "guest-a", true}, {12, "a.guest-b", true}, {12, "guest-a.b", false}} {
 		l := newTimeline(t)
 		expectPaused := func(want bool) {
-			v := l.State.View()
+			v := l.View()
 			defer v.Close()
 			if got, err := v.Paused(); got != want || err != nil {
 				t.Errorf("%+v: got paused %v, %v, expected %v", test, got, err, want)
