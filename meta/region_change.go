@@ -16,6 +16,13 @@ import (
 // regionScanPage is the number of blobs in one step of a scan.
 const regionScanPage = 500
 
+// maxMarkerID limits the ID in a region marker, in bytes.
+const maxMarkerID = 64
+
+// StoreIdentityVersion is the command version from which the state records the IDs in region markers, and markers in buckets are
+// no longer rewritten.
+const StoreIdentityVersion = versionOfScaling
+
 // regions implements the commands for the regional stores.
 type regions struct{ tx *contents }
 
@@ -25,6 +32,9 @@ func (t regions) changeStore(c *metav1.ChangeRegionStore) (*metav1.Result, error
 	}
 	if len(c.GetLocation()) > maxStoreLocation {
 		return nil, invalid(metav1.Noun_NOUN_STORE, "location: got %d bytes, expected at most %d", len(c.GetLocation()), maxStoreLocation)
+	}
+	if len(c.GetMarkerId()) > maxMarkerID {
+		return nil, invalid(metav1.Noun_NOUN_STORE, "marker_id: got %d bytes, expected at most %d", len(c.GetMarkerId()), maxMarkerID)
 	}
 	s := t.tx.regionStores()
 	store := s.Named(c.GetRegion())
@@ -40,7 +50,7 @@ func (t regions) changeStore(c *metav1.ChangeRegionStore) (*metav1.Result, error
 	case step == metav1.RegionStoreStep_REGION_STORE_STEP_LOSE:
 		return nil, t.lose(s, store)
 	case step == metav1.RegionStoreStep_REGION_STORE_STEP_CLAIM:
-		t.claim(s, store, c.GetLocation())
+		t.claim(s, store, c)
 	case step == metav1.RegionStoreStep_REGION_STORE_STEP_SCAN:
 		t.scan(s, store)
 	default:
@@ -62,6 +72,7 @@ func (t regions) add(s RegionStores, c *metav1.ChangeRegionStore) error {
 		return conflict(metav1.Noun_NOUN_STORE, "regional stores cannot be combined with a replica: remove the replica section first")
 	case !s.Enabled():
 		s = RegionStores{firstRegionStore(c.GetRegion(), c.GetLocation(), t.tx.stamp())}
+		s.Stores[0].MarkerId = c.GetMarkerId()
 	case store == nil && len(s.GetStores()) >= MaxRegionStores:
 		return tooLarge(metav1.Noun_NOUN_STORE, "region %q: a cluster has at most %d stores", clip(c.GetRegion()), MaxRegionStores)
 	default:
@@ -71,6 +82,7 @@ func (t regions) add(s RegionStores, c *metav1.ChangeRegionStore) error {
 			s.Stores = append(s.Stores, store)
 		}
 		store.Location = c.GetLocation()
+		store.MarkerId = cmp.Or(c.GetMarkerId(), store.GetMarkerId())
 		t.startScan(store, storeFilling)
 	}
 	t.tx.event(&metav1.Event{Action: metav1.Action_ACTION_ADD_REGION_STORE, Subject: c.GetRegion()})
@@ -118,9 +130,10 @@ func restartDrains(stores []*metav1.RegionStore) {
 }
 
 // claim starts to use a lost store again. It scans again, because only a store that accepts layers has them queued.
-func (t regions) claim(s RegionStores, store *metav1.RegionStore, location string) {
+func (t regions) claim(s RegionStores, store *metav1.RegionStore, c *metav1.ChangeRegionStore) {
 	if store.GetState() == storeNew {
-		store.Location = cmp.Or(location, store.GetLocation())
+		store.Location = cmp.Or(c.GetLocation(), store.GetLocation())
+		store.MarkerId = c.GetMarkerId()
 		t.startScan(store, storeFilling)
 		t.save(s)
 	}

@@ -2462,7 +2462,7 @@ paths:
       operationId: RegionService_DeclareRegionLost
       tags: [RegionService]
       summary: DeclareRegionLost
-      description: 'DeclareRegionLost forgets all copies in a store. The store is refilled as soon as its location responds. Permission: `administer` on all repositories.'
+      description: 'DeclareRegionLost forgets all copies in a store. An empty replacement is refilled. The old store needs AddRegions. Permission: `administer` on all repositories.'
       requestBody:
         required: true
         content:

@@ -230,7 +230,9 @@ type RegionStore struct {
 	// The layers in the store's queue.
 	Pending *BlobSum `protobuf:"bytes,8,opt,name=pending,proto3" json:"pending,omitempty"`
 	// The number of these layers that a scan or a repair has queued, rather than a push.
-	Backlog       int64 `protobuf:"varint,9,opt,name=backlog,proto3" json:"backlog,omitempty"`
+	Backlog int64 `protobuf:"varint,9,opt,name=backlog,proto3" json:"backlog,omitempty"`
+	// The random ID in the store's region marker. It is empty if the store was added before command version 12, or by a restore.
+	MarkerId      string `protobuf:"bytes,10,opt,name=marker_id,json=markerId,proto3" json:"marker_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -328,6 +330,13 @@ func (x *RegionStore) GetBacklog() int64 {
 	return 0
 }
 
+func (x *RegionStore) GetMarkerId() string {
+	if x != nil {
+		return x.MarkerId
+	}
+	return ""
+}
+
 // ChangeRegionStore changes the state of a region's store.
 type ChangeRegionStore struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
@@ -336,7 +345,9 @@ type ChangeRegionStore struct {
 	// For ADD and CLAIM.
 	Location string `protobuf:"bytes,3,opt,name=location,proto3" json:"location,omitempty"`
 	// If not 0, the command is rejected unless the store has this ID.
-	Id            uint64 `protobuf:"varint,4,opt,name=id,proto3" json:"id,omitempty"`
+	Id uint64 `protobuf:"varint,4,opt,name=id,proto3" json:"id,omitempty"`
+	// For ADD and CLAIM, if the store has got a new region marker.
+	MarkerId      string `protobuf:"bytes,5,opt,name=marker_id,json=markerId,proto3" json:"marker_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -397,6 +408,13 @@ func (x *ChangeRegionStore) GetId() uint64 {
 		return x.Id
 	}
 	return 0
+}
+
+func (x *ChangeRegionStore) GetMarkerId() string {
+	if x != nil {
+		return x.MarkerId
+	}
+	return ""
 }
 
 // NoteRegionCopies records which layers a region's store has. Only digest and key are used. A layer is skipped if it has been
@@ -474,7 +492,7 @@ const file_pontoon_meta_v1_region_proto_rawDesc = "" +
 	"\x05first\x18\x02 \x01(\x04R\x05first\x12\x12\n" +
 	"\x04last\x18\x03 \x01(\x04R\x04last\x12\x1d\n" +
 	"\n" +
-	"two_copies\x18\x04 \x01(\bR\ttwoCopies\"\xcf\x02\n" +
+	"two_copies\x18\x04 \x01(\bR\ttwoCopies\"\xec\x02\n" +
 	"\vRegionStore\x12\x16\n" +
 	"\x06region\x18\x01 \x01(\tR\x06region\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\x04R\x02id\x12\x1a\n" +
@@ -484,12 +502,15 @@ const file_pontoon_meta_v1_region_proto_rawDesc = "" +
 	"\bscanning\x18\x06 \x01(\bR\bscanning\x12'\n" +
 	"\x0fscanned_through\x18\a \x01(\fR\x0escannedThrough\x122\n" +
 	"\apending\x18\b \x01(\v2\x18.pontoon.meta.v1.BlobSumR\apending\x12\x18\n" +
-	"\abacklog\x18\t \x01(\x03R\abacklog\"\x8d\x01\n" +
+	"\abacklog\x18\t \x01(\x03R\abacklog\x12\x1b\n" +
+	"\tmarker_id\x18\n" +
+	" \x01(\tR\bmarkerId\"\xaa\x01\n" +
 	"\x11ChangeRegionStore\x12\x16\n" +
 	"\x06region\x18\x01 \x01(\tR\x06region\x124\n" +
 	"\x04step\x18\x02 \x01(\x0e2 .pontoon.meta.v1.RegionStoreStepR\x04step\x12\x1a\n" +
 	"\blocation\x18\x03 \x01(\tR\blocation\x12\x0e\n" +
-	"\x02id\x18\x04 \x01(\x04R\x02id\"\x96\x01\n" +
+	"\x02id\x18\x04 \x01(\x04R\x02id\x12\x1b\n" +
+	"\tmarker_id\x18\x05 \x01(\tR\bmarkerId\"\x96\x01\n" +
 	"\x10NoteRegionCopies\x12\x14\n" +
 	"\x05store\x18\x01 \x01(\x04R\x05store\x124\n" +
 	"\x06copied\x18\x02 \x03(\v2\x1c.pontoon.meta.v1.ReplicaCopyR\x06copied\x126\n" +

@@ -56,7 +56,7 @@ type RegionServiceClient interface {
 	AddRegions(context.Context, *v1.AddRegionsRequest) (*v1.AddRegionsResponse, error)
 	// RemoveRegion starts the removal of a store. The store is read until its layers have enough other copies, and is not emptied.
 	RemoveRegion(context.Context, *v1.RemoveRegionRequest) (*v1.RemoveRegionResponse, error)
-	// DeclareRegionLost forgets all copies in a store. The store is refilled as soon as its location responds.
+	// DeclareRegionLost forgets all copies in a store. An empty replacement is refilled. The old store needs AddRegions.
 	DeclareRegionLost(context.Context, *v1.DeclareRegionLostRequest) (*v1.DeclareRegionLostResponse, error)
 }
 
@@ -151,7 +151,7 @@ type RegionServiceHandler interface {
 	AddRegions(context.Context, *v1.AddRegionsRequest) (*v1.AddRegionsResponse, error)
 	// RemoveRegion starts the removal of a store. The store is read until its layers have enough other copies, and is not emptied.
 	RemoveRegion(context.Context, *v1.RemoveRegionRequest) (*v1.RemoveRegionResponse, error)
-	// DeclareRegionLost forgets all copies in a store. The store is refilled as soon as its location responds.
+	// DeclareRegionLost forgets all copies in a store. An empty replacement is refilled. The old store needs AddRegions.
 	DeclareRegionLost(context.Context, *v1.DeclareRegionLostRequest) (*v1.DeclareRegionLostResponse, error)
 }
 
