@@ -56,6 +56,9 @@ func (s *Stores) Run(ctx context.Context) error {
 // Check returns the errors of the stores that this node could not read at their last check. It performs no I/O.
 func (s *Stores) Check(context.Context) error { return s.joinErrors(s.unreadable) }
 
+// Unreadable is like Check, for the named store.
+func (s *Stores) Unreadable(name string) error { return s.lastError(s.unreadable, name) }
+
 // joinErrors returns the errors in one of the maps of s, ordered by store.
 func (s *Stores) joinErrors(byStore map[string]error) error {
 	s.mu.Lock()

@@ -40,10 +40,8 @@ func (o *OfflineRegions) open(ctx context.Context, c config.RegionConfig) error 
 		return err
 	}
 	o.stores = append(o.stores, s)
-	if s.reopenDir != nil {
-		if _, err := s.reopenDir(); err != nil {
-			return err
-		}
+	if err := s.checkMounted(ctx); err != nil {
+		return err
 	}
 	ctx, cancel := context.WithTimeout(ctx, storeRequestTimeout)
 	defer cancel()

@@ -81,9 +81,7 @@ func (s *store) checkNotExchanged(ctx context.Context, clusterID string) error {
 	}
 	i := s.roles.state.Load().primary
 	second := s.roles.stores[1-i]
-	if second.reopenDir != nil {
-		_, _ = second.reopenDir() // The replica's job reports a missing directory.
-	}
+	_ = second.checkMounted(ctx) // The replica's job reports a missing directory.
 	return replica.CheckNotExchanged(ctx, clusterID, s.roles.stores[i].markers, second.driverObjects)
 }
 
