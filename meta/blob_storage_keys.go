@@ -28,7 +28,7 @@ func (r *rows) object(store, key string) *metav1.Object {
 }
 
 // checkKey rejects a storage key that belongs to another upload, that another attempt may have written (BLOB-6), or that
-// was used before (GC-5). attempt is empty for a commit.
+// was used before (GC-5). It also rejects a new key of a sealed attempt (GC-11). attempt is empty for a commit.
 func (t *contents) checkKey(store, id, attempt, key string) error {
 	prefix := t.system.GetEpoch() + "/" + id + "/"
 	if len(key) <= len(prefix) || len(key) > maxKey || !strings.HasPrefix(key, prefix) || hasNUL(key) ||
@@ -38,6 +38,9 @@ func (t *contents) checkKey(store, id, attempt, key string) error {
 	}
 	switch s := t.object(store, key).GetState().(type) {
 	case nil:
+		if t.sealOf(key) != nil {
+			return conflict(metav1.Noun_NOUN_UPLOAD, "storage key %s: its attempt has ended", clip(key))
+		}
 		return nil
 	case *metav1.Object_Uploading:
 		if s.Uploading.GetUpload() == id {

@@ -88,6 +88,11 @@ func (t cycles) requestCycle(c *metav1.RequestCycle) (*metav1.Result, error) {
 		return nil, tooLarge(metav1.Noun_NOUN_CYCLE, "epochs to delete: got %d, at most %d are accepted", n, maxEpochsPerRequest)
 	}
 	row.Requested = request
+	event := &metav1.Event{Action: metav1.Action_ACTION_REQUEST_CYCLE}
+	if c.GetDeleteLeftovers() {
+		event.Subject = "delete leftovers"
+		row.LeftoversReleased = t.tx.stamp()
+	}
 	row.Forgotten = append(row.Forgotten, c.GetForgetEpochs()...)
 	slices.Sort(row.Forgotten)
 	row.Forgotten = slices.Compact(row.Forgotten)
@@ -95,7 +100,7 @@ func (t cycles) requestCycle(c *metav1.RequestCycle) (*metav1.Result, error) {
 		return nil, tooLarge(metav1.Noun_NOUN_CYCLE, "deleted epochs: got %d in total, at most %d are recorded", n, maxForgottenEpochs)
 	}
 	t.putCollection(row)
-	t.tx.event(&metav1.Event{Action: metav1.Action_ACTION_REQUEST_CYCLE})
+	t.tx.event(event)
 	return nil, nil
 }
 
@@ -193,7 +198,7 @@ func checkAdvance(run *metav1.Cycle, c *metav1.AdvanceCycle) error {
 	}
 	n, k := c.GetCount(), c.GetKept()
 	if min(n.GetMarked(), n.GetUntaggedManifests(), n.GetCondemnedBlobs(), n.GetCondemnedBytes(), n.GetDeletedKeys(), n.GetDeletedBytes(),
-		n.GetOrphanKeys(), n.GetOrphanBytes(), n.GetAbortedMultiparts(), n.GetFailed(),
+		n.GetOrphanKeys(), n.GetOrphanBytes(), n.GetAbortedMultiparts(), n.GetFailed(), n.GetLeftoverKeys(), n.GetLeftoverBytes(),
 		k.GetKeys(), k.GetBytes(), k.GetForBackup(), k.GetForDelay(), k.GetForMark()) < 0 {
 		return invalid(metav1.Noun_NOUN_CYCLE, "cycle %d: got a count below 0", c.GetCycle())
 	}
@@ -218,6 +223,8 @@ func addCount(sum, n *metav1.CycleCount) {
 	sum.OrphanBytes += n.GetOrphanBytes()
 	sum.AbortedMultiparts += n.GetAbortedMultiparts()
 	sum.Failed += n.GetFailed()
+	sum.LeftoverKeys += n.GetLeftoverKeys()
+	sum.LeftoverBytes += n.GetLeftoverBytes()
 }
 
 // archiveCycle adds an ended cycle to the history and deletes the oldest one beyond cyclesKept.

@@ -41,7 +41,7 @@ var (
 		rangePersonalProject, rangePolicy, rangePolicyHistory, rangeProject, rangeProjectPolicy, rangeProjectRetention,
 		rangeProjectRetentionState, rangeProjectRules, rangeProjectRun, rangeProjectSecret, rangeProjectSigners, rangeProjectStart,
 		rangeProxy, rangePullProfile, rangeQuota, rangeRemote, rangeRemoteUser, rangeReplica, rangeReplicaCopy, rangeReplicaDeletion,
-		rangeRegionCopy, rangeRegionStores,
+		rangeRegionCopy, rangeRegionStores, rangeSeal,
 		rangeReport, rangeRestoring, rangeRetention, rangeRetentionState, rangeRetiredSecret, rangeRevocation, rangeRun,
 		rangeScanners, rangeScrub, rangeScrubFinding, rangeSearchBackfill, rangeSearchTerms, rangeSecret, rangeServed, rangeSession,
 		rangeSessionExpiry, rangeSettingSource, rangeShare, rangeStoreRoles, rangeSuperseded, rangeSystem, rangeTicketAttempts,

@@ -1,6 +1,7 @@
 package meta
 
 import (
+	"cmp"
 	"strings"
 
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
@@ -145,6 +146,9 @@ func (t replicas) noteReplica(c *metav1.NoteReplica) (*metav1.Result, error) {
 	switch {
 	case c.GetCompared():
 		row.Compared, row.ComparedThrough = t.tx.stamp(), ""
+		row.LeftoverObjects = cmp.Or(c.GetLeftoverObjects(), row.GetLeftoverObjects())
+	case c.GetLeftoverMultiparts() != nil:
+		row.LeftoverMultiparts = c.GetLeftoverMultiparts()
 	case c.GetComparedThrough() != "":
 		row.ComparedThrough = c.GetComparedThrough()
 	default:

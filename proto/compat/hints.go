@@ -24,6 +24,12 @@ var hints = map[protoreflect.FullName]bool{
 	// This field is output only, and a client may send a listed object back.
 	"pontoon.admin.v1.Object.stopped": true,
 
+	// Before version 12, leftovers are kept without being counted.
+	"pontoon.meta.v1.CycleCount.leftover_bytes":       true,
+	"pontoon.meta.v1.CycleCount.leftover_keys":        true,
+	"pontoon.meta.v1.NoteReplica.leftover_multiparts": true,
+	"pontoon.meta.v1.NoteReplica.leftover_objects":    true,
+
 	// Nodes add these details to their commands at any cluster version.
 	"pontoon.meta.v1.AcmeOrder.renewal":              true,
 	"pontoon.meta.v1.Actor.workload":                 true,

@@ -2,10 +2,8 @@ package objstore
 
 import (
 	"context"
-	"crypto/rand"
 	"fmt"
 	"io"
-	"strings"
 
 	"github.com/pontoon-registry/pontoon/blobs"
 )
@@ -36,7 +34,7 @@ func (u *Uploader) appendParts(ctx context.Context, s blobs.Segment, end int64, 
 	if s.From.Size > 0 && (s.From.MultipartKey != s.Key || u.Layout.Boundary(s.From.Size-1) != s.From.Size) {
 		return blobs.Progress{}, fmt.Errorf("the earlier segments were written with other settings: %w", blobs.ErrTakeover)
 	}
-	name.Attempt = strings.ToLower(rand.Text()) // concurrent writers of one key must not share temporary objects
+	name.Attempt = temporaryAttempt(name)
 	w, err := u.newWriter(ctx, blobs.Attempt{Name: name, From: s.From, PartBase: int32(len(s.From.Parts)) + 1, Length: end - s.From.Size})
 	if err != nil {
 		return blobs.Progress{}, err

@@ -24,7 +24,7 @@ func (u *Uploader) putKey(ctx context.Context, key string, size int64, r io.Read
 	if err != nil {
 		return err
 	}
-	name.Attempt = strings.ToLower(rand.Text()) // concurrent writers of one key must not share temporary objects
+	name.Attempt = temporaryAttempt(name)
 	w, err := u.newWriter(ctx, blobs.Attempt{Name: name, Length: size})
 	if err != nil {
 		return err
@@ -51,4 +51,10 @@ func (u *Uploader) putKey(ctx context.Context, key string, size int64, r io.Read
 		_ = u.Store.AbortMultipart(ctx, key, w.id) // best effort; the first error is the cause
 	}
 	return err
+}
+
+// temporaryAttempt returns a unique attempt name, because concurrent writers of one key must not share temporary objects. It keeps
+// the prefix by which garbage collection recognizes its own orphans.
+func temporaryAttempt(name blobs.Name) string {
+	return fmt.Sprintf("%.64s%s", name.Attempt, strings.ToLower(rand.Text()))
 }

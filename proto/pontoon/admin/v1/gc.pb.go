@@ -511,7 +511,7 @@ func (x *GetCollectionResponse) GetLinking() *LinkWalk {
 // Hold is one reason why bytes that no tag needs remain in the store.
 type Hold struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// One of untagged, trash, grace, upload, delay, backup, epoch or snapshot. Package cluster/gc defines them.
+	// One of untagged, trash, grace, upload, delay, backup, epoch, leftover or snapshot. Package cluster/gc defines them.
 	By string `protobuf:"bytes,1,opt,name=by,proto3" json:"by,omitempty"`
 	// The number of manifests, layers, uploads, keys or backups.
 	Count int64 `protobuf:"varint,2,opt,name=count,proto3" json:"count,omitempty"`
@@ -839,9 +839,11 @@ func (x *ListCyclesResponse) GetCycles() []*Cycle {
 type RunCycleRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Stream the cycle's progress until it ends.
-	Wait          bool `protobuf:"varint,1,opt,name=wait,proto3" json:"wait,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Wait bool `protobuf:"varint,1,opt,name=wait,proto3" json:"wait,omitempty"`
+	// Also delete the existing leftovers, in all stores. Layers that only another copy of this cluster knows are lost.
+	DeleteLeftovers bool `protobuf:"varint,2,opt,name=delete_leftovers,json=deleteLeftovers,proto3" json:"delete_leftovers,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *RunCycleRequest) Reset() {
@@ -877,6 +879,13 @@ func (*RunCycleRequest) Descriptor() ([]byte, []int) {
 func (x *RunCycleRequest) GetWait() bool {
 	if x != nil {
 		return x.Wait
+	}
+	return false
+}
+
+func (x *RunCycleRequest) GetDeleteLeftovers() bool {
+	if x != nil {
+		return x.DeleteLeftovers
 	}
 	return false
 }
@@ -1074,7 +1083,8 @@ func (*PlanCycleResponse_Sum) isPlanCycleResponse_Kind() {}
 // PlanItem is one action that a cycle would take.
 type PlanItem struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// One of delete-manifest, condemn-blob (mark for deletion), delete-key, keep-key, delete-orphan or abort-multipart.
+	// One of delete-manifest, condemn-blob (mark for deletion), delete-key, keep-key, delete-orphan, abort-multipart or
+	// keep-leftover.
 	Action string `protobuf:"bytes,1,opt,name=action,proto3" json:"action,omitempty"`
 	// The digest of the manifest or blob. Empty if the key's digest is unknown.
 	Digest     string `protobuf:"bytes,2,opt,name=digest,proto3" json:"digest,omitempty"`
@@ -1676,7 +1686,8 @@ type VerifySum struct {
 	Keys        int64 `protobuf:"varint,5,opt,name=keys,proto3" json:"keys,omitempty"`
 	Differences int64 `protobuf:"varint,6,opt,name=differences,proto3" json:"differences,omitempty"`
 	MarkedLost  int64 `protobuf:"varint,7,opt,name=marked_lost,json=markedLost,proto3" json:"marked_lost,omitempty"`
-	// These are not differences. Unneeded keys are waiting for deletion, and orphan keys are deleted by a later cycle.
+	// These are not differences. Unneeded keys are waiting for deletion, and orphan keys are deleted by a later cycle
+	// unless they are leftovers.
 	UnneededKeys  int64      `protobuf:"varint,8,opt,name=unneeded_keys,json=unneededKeys,proto3" json:"unneeded_keys,omitempty"`
 	UnneededBytes int64      `protobuf:"varint,9,opt,name=unneeded_bytes,json=unneededBytes,proto3" json:"unneeded_bytes,omitempty"`
 	OrphanKeys    int64      `protobuf:"varint,10,opt,name=orphan_keys,json=orphanKeys,proto3" json:"orphan_keys,omitempty"`
@@ -2132,9 +2143,10 @@ const file_pontoon_admin_v1_gc_proto_rawDesc = "" +
 	"\x11ListCyclesRequest\x12\x14\n" +
 	"\x05count\x18\x01 \x01(\x05R\x05count\"E\n" +
 	"\x12ListCyclesResponse\x12/\n" +
-	"\x06cycles\x18\x01 \x03(\v2\x17.pontoon.admin.v1.CycleR\x06cycles\"%\n" +
+	"\x06cycles\x18\x01 \x03(\v2\x17.pontoon.admin.v1.CycleR\x06cycles\"P\n" +
 	"\x0fRunCycleRequest\x12\x12\n" +
-	"\x04wait\x18\x01 \x01(\bR\x04wait\"\x91\x01\n" +
+	"\x04wait\x18\x01 \x01(\bR\x04wait\x12)\n" +
+	"\x10delete_leftovers\x18\x02 \x01(\bR\x0fdeleteLeftovers\"\x91\x01\n" +
 	"\x10RunCycleResponse\x12\x18\n" +
 	"\arequest\x18\x01 \x01(\x04R\arequest\x12-\n" +
 	"\x05cycle\x18\x02 \x01(\v2\x17.pontoon.admin.v1.CycleR\x05cycle\x124\n" +

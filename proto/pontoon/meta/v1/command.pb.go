@@ -114,6 +114,7 @@ type Command struct {
 	//	*Command_RemoveAlias
 	//	*Command_ChangeRegionStore
 	//	*Command_NoteRegionCopies
+	//	*Command_SealBatch
 	//	*Command_OpenUpload
 	//	*Command_TakeUpload
 	//	*Command_SaveUpload
@@ -417,6 +418,15 @@ func (x *Command) GetNoteRegionCopies() *NoteRegionCopies {
 	if x != nil {
 		if x, ok := x.Kind.(*Command_NoteRegionCopies); ok {
 			return x.NoteRegionCopies
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetSealBatch() *SealBatch {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_SealBatch); ok {
+			return x.SealBatch
 		}
 	}
 	return nil
@@ -1679,6 +1689,10 @@ type Command_NoteRegionCopies struct {
 	NoteRegionCopies *NoteRegionCopies `protobuf:"bytes,641,opt,name=note_region_copies,json=noteRegionCopies,proto3,oneof"` // since version 11
 }
 
+type Command_SealBatch struct {
+	SealBatch *SealBatch `protobuf:"bytes,660,opt,name=seal_batch,json=sealBatch,proto3,oneof"` // since version 12
+}
+
 type Command_OpenUpload struct {
 	OpenUpload *OpenUpload `protobuf:"bytes,10,opt,name=open_upload,json=openUpload,proto3,oneof"`
 }
@@ -2250,6 +2264,8 @@ func (*Command_RemoveAlias) isCommand_Kind() {}
 func (*Command_ChangeRegionStore) isCommand_Kind() {}
 
 func (*Command_NoteRegionCopies) isCommand_Kind() {}
+
+func (*Command_SealBatch) isCommand_Kind() {}
 
 func (*Command_OpenUpload) isCommand_Kind() {}
 
@@ -5597,9 +5613,11 @@ func (x *TrimEvents) GetLimit() int32 {
 type RequestCycle struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Also delete the unreferenced objects in these epochs of other clusters; see `pontoon gc take-ownership`.
-	ForgetEpochs  []string `protobuf:"bytes,1,rep,name=forget_epochs,json=forgetEpochs,proto3" json:"forget_epochs,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	ForgetEpochs []string `protobuf:"bytes,1,rep,name=forget_epochs,json=forgetEpochs,proto3" json:"forget_epochs,omitempty"`
+	// Release the existing leftovers for deletion. Since version 12.
+	DeleteLeftovers bool `protobuf:"varint,2,opt,name=delete_leftovers,json=deleteLeftovers,proto3" json:"delete_leftovers,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *RequestCycle) Reset() {
@@ -5637,6 +5655,13 @@ func (x *RequestCycle) GetForgetEpochs() []string {
 		return x.ForgetEpochs
 	}
 	return nil
+}
+
+func (x *RequestCycle) GetDeleteLeftovers() bool {
+	if x != nil {
+		return x.DeleteLeftovers
+	}
+	return false
 }
 
 // BeginCycle starts a cycle in its first phase, and is rejected while another cycle is running. The result's index is the
@@ -6517,12 +6542,12 @@ var File_pontoon_meta_v1_command_proto protoreflect.FileDescriptor
 
 const file_pontoon_meta_v1_command_proto_rawDesc = "" +
 	"\n" +
-	"\x1dpontoon/meta/v1/command.proto\x12\x0fpontoon.meta.v1\x1a\x1cpontoon/meta/v1/access.proto\x1a\x1dpontoon/meta/v1/account.proto\x1a\x1apontoon/meta/v1/acme.proto\x1a#pontoon/meta/v1/adopt_content.proto\x1a\x1dpontoon/meta/v1/adopted.proto\x1a\x1dpontoon/meta/v1/anomaly.proto\x1a\x1apontoon/meta/v1/care.proto\x1a pontoon/meta/v1/checkpoint.proto\x1a pontoon/meta/v1/credential.proto\x1a\x19pontoon/meta/v1/day.proto\x1a!pontoon/meta/v1/description.proto\x1a\x1apontoon/meta/v1/join.proto\x1a\x1fpontoon/meta/v1/lifecycle.proto\x1a\x1cpontoon/meta/v1/mirror.proto\x1a#pontoon/meta/v1/mirror_upload.proto\x1a\x1cpontoon/meta/v1/object.proto\x1a!pontoon/meta/v1/offboarding.proto\x1a\x1dpontoon/meta/v1/project.proto\x1a\x1bpontoon/meta/v1/proxy.proto\x1a\x1dpontoon/meta/v1/refusal.proto\x1a\x1cpontoon/meta/v1/region.proto\x1a\x1cpontoon/meta/v1/remote.proto\x1a\x1cpontoon/meta/v1/rename.proto\x1a\x1dpontoon/meta/v1/replica.proto\x1a\"pontoon/meta/v1/scan_request.proto\x1a\x1dpontoon/meta/v1/scanner.proto\x1a\x1bpontoon/meta/v1/scrub.proto\x1a\x1dpontoon/meta/v1/session.proto\x1a\x1bpontoon/meta/v1/state.proto\x1a\x1cpontoon/meta/v1/ticket.proto\x1a\x1epontoon/meta/v1/upstream.proto\x1a\x1apontoon/meta/v1/user.proto\x1a\x1dpontoon/meta/v1/verdict.proto\x1a\x1dpontoon/meta/v1/webhook.proto\"\x95\x01\n" +
+	"\x1dpontoon/meta/v1/command.proto\x12\x0fpontoon.meta.v1\x1a\x1cpontoon/meta/v1/access.proto\x1a\x1dpontoon/meta/v1/account.proto\x1a\x1apontoon/meta/v1/acme.proto\x1a#pontoon/meta/v1/adopt_content.proto\x1a\x1dpontoon/meta/v1/adopted.proto\x1a\x1dpontoon/meta/v1/anomaly.proto\x1a\x1apontoon/meta/v1/care.proto\x1a pontoon/meta/v1/checkpoint.proto\x1a pontoon/meta/v1/credential.proto\x1a\x19pontoon/meta/v1/day.proto\x1a!pontoon/meta/v1/description.proto\x1a\x1apontoon/meta/v1/join.proto\x1a\x1fpontoon/meta/v1/lifecycle.proto\x1a\x1cpontoon/meta/v1/mirror.proto\x1a#pontoon/meta/v1/mirror_upload.proto\x1a\x1cpontoon/meta/v1/object.proto\x1a!pontoon/meta/v1/offboarding.proto\x1a\x1dpontoon/meta/v1/project.proto\x1a\x1bpontoon/meta/v1/proxy.proto\x1a\x1dpontoon/meta/v1/refusal.proto\x1a\x1cpontoon/meta/v1/region.proto\x1a\x1cpontoon/meta/v1/remote.proto\x1a\x1cpontoon/meta/v1/rename.proto\x1a\x1dpontoon/meta/v1/replica.proto\x1a\"pontoon/meta/v1/scan_request.proto\x1a\x1dpontoon/meta/v1/scanner.proto\x1a\x1bpontoon/meta/v1/scrub.proto\x1a\x1apontoon/meta/v1/seal.proto\x1a\x1dpontoon/meta/v1/session.proto\x1a\x1bpontoon/meta/v1/state.proto\x1a\x1cpontoon/meta/v1/ticket.proto\x1a\x1epontoon/meta/v1/upstream.proto\x1a\x1apontoon/meta/v1/user.proto\x1a\x1dpontoon/meta/v1/verdict.proto\x1a\x1dpontoon/meta/v1/webhook.proto\"\x95\x01\n" +
 	"\x05Entry\x12\x16\n" +
 	"\x06format\x18\x01 \x01(\rR\x06format\x12!\n" +
 	"\fcluster_time\x18\x02 \x01(\x03R\vclusterTime\x12\x1b\n" +
 	"\twall_time\x18\x03 \x01(\x03R\bwallTime\x124\n" +
-	"\bcommands\x18\x04 \x03(\v2\x18.pontoon.meta.v1.CommandR\bcommands\"\xb4Q\n" +
+	"\bcommands\x18\x04 \x03(\v2\x18.pontoon.meta.v1.CommandR\bcommands\"\xf2Q\n" +
 	"\aCommand\x125\n" +
 	"\benvelope\x18\x01 \x01(\v2\x19.pontoon.meta.v1.EnvelopeR\benvelope\x12A\n" +
 	"\finit_cluster\x18\x02 \x01(\v2\x1c.pontoon.meta.v1.InitClusterH\x00R\vinitCluster\x128\n" +
@@ -6539,7 +6564,9 @@ const file_pontoon_meta_v1_command_proto_rawDesc = "" +
 	"\rcancel_rename\x18\xd0\x04 \x01(\v2\x1d.pontoon.meta.v1.CancelRenameH\x00R\fcancelRename\x12B\n" +
 	"\fremove_alias\x18\xd1\x04 \x01(\v2\x1c.pontoon.meta.v1.RemoveAliasH\x00R\vremoveAlias\x12U\n" +
 	"\x13change_region_store\x18\x80\x05 \x01(\v2\".pontoon.meta.v1.ChangeRegionStoreH\x00R\x11changeRegionStore\x12R\n" +
-	"\x12note_region_copies\x18\x81\x05 \x01(\v2!.pontoon.meta.v1.NoteRegionCopiesH\x00R\x10noteRegionCopies\x12>\n" +
+	"\x12note_region_copies\x18\x81\x05 \x01(\v2!.pontoon.meta.v1.NoteRegionCopiesH\x00R\x10noteRegionCopies\x12<\n" +
+	"\n" +
+	"seal_batch\x18\x94\x05 \x01(\v2\x1a.pontoon.meta.v1.SealBatchH\x00R\tsealBatch\x12>\n" +
 	"\vopen_upload\x18\n" +
 	" \x01(\v2\x1b.pontoon.meta.v1.OpenUploadH\x00R\n" +
 	"openUpload\x12>\n" +
@@ -6978,9 +7005,10 @@ const file_pontoon_meta_v1_command_proto_rawDesc = "" +
 	"\n" +
 	"TrimEvents\x12\x16\n" +
 	"\x06before\x18\x01 \x01(\x04R\x06before\x12\x14\n" +
-	"\x05limit\x18\x02 \x01(\x05R\x05limit\"3\n" +
+	"\x05limit\x18\x02 \x01(\x05R\x05limit\"^\n" +
 	"\fRequestCycle\x12#\n" +
-	"\rforget_epochs\x18\x01 \x03(\tR\fforgetEpochs\"a\n" +
+	"\rforget_epochs\x18\x01 \x03(\tR\fforgetEpochs\x12)\n" +
+	"\x10delete_leftovers\x18\x02 \x01(\bR\x0fdeleteLeftovers\"a\n" +
 	"\n" +
 	"BeginCycle\x127\n" +
 	"\atrigger\x18\x01 \x01(\x0e2\x1d.pontoon.meta.v1.CycleTriggerR\atrigger\x12\x1a\n" +
@@ -7129,121 +7157,122 @@ var file_pontoon_meta_v1_command_proto_goTypes = []any{
 	(*RemoveAlias)(nil),             // 64: pontoon.meta.v1.RemoveAlias
 	(*ChangeRegionStore)(nil),       // 65: pontoon.meta.v1.ChangeRegionStore
 	(*NoteRegionCopies)(nil),        // 66: pontoon.meta.v1.NoteRegionCopies
-	(*ApplyPolicy)(nil),             // 67: pontoon.meta.v1.ApplyPolicy
-	(*IssueSecret)(nil),             // 68: pontoon.meta.v1.IssueSecret
-	(*RevokeSecret)(nil),            // 69: pontoon.meta.v1.RevokeSecret
-	(*DisableSubject)(nil),          // 70: pontoon.meta.v1.DisableSubject
-	(*NotePassword)(nil),            // 71: pontoon.meta.v1.NotePassword
-	(*NoteUses)(nil),                // 72: pontoon.meta.v1.NoteUses
-	(*RestoreContent)(nil),          // 73: pontoon.meta.v1.RestoreContent
-	(*RestoreRepository)(nil),       // 74: pontoon.meta.v1.RestoreRepository
-	(*EmptyTrash)(nil),              // 75: pontoon.meta.v1.EmptyTrash
-	(*Tidy)(nil),                    // 76: pontoon.meta.v1.Tidy
-	(*SetRetention)(nil),            // 77: pontoon.meta.v1.SetRetention
-	(*BeginRun)(nil),                // 78: pontoon.meta.v1.BeginRun
-	(*ExpireTags)(nil),              // 79: pontoon.meta.v1.ExpireTags
-	(*EndRun)(nil),                  // 80: pontoon.meta.v1.EndRun
-	(*SetQuota)(nil),                // 81: pontoon.meta.v1.SetQuota
-	(*SetPin)(nil),                  // 82: pontoon.meta.v1.SetPin
-	(*NoteAccount)(nil),             // 83: pontoon.meta.v1.NoteAccount
-	(*ForgetAccount)(nil),           // 84: pontoon.meta.v1.ForgetAccount
-	(*TradeToken)(nil),              // 85: pontoon.meta.v1.TradeToken
-	(*SwapFailedBinds)(nil),         // 86: pontoon.meta.v1.SwapFailedBinds
-	(*OpenSession)(nil),             // 87: pontoon.meta.v1.OpenSession
-	(*EndSession)(nil),              // 88: pontoon.meta.v1.EndSession
-	(*CreateUser)(nil),              // 89: pontoon.meta.v1.CreateUser
-	(*ImportUsers)(nil),             // 90: pontoon.meta.v1.ImportUsers
-	(*UpdateUser)(nil),              // 91: pontoon.meta.v1.UpdateUser
-	(*DeleteUser)(nil),              // 92: pontoon.meta.v1.DeleteUser
-	(*RedeemLink)(nil),              // 93: pontoon.meta.v1.RedeemLink
-	(*ChangeCredentials)(nil),       // 94: pontoon.meta.v1.ChangeCredentials
-	(*UseCode)(nil),                 // 95: pontoon.meta.v1.UseCode
-	(*ResealUsers)(nil),             // 96: pontoon.meta.v1.ResealUsers
-	(*ImportCredentials)(nil),       // 97: pontoon.meta.v1.ImportCredentials
-	(*CreateProject)(nil),           // 98: pontoon.meta.v1.CreateProject
-	(*CreatePersonalProject)(nil),   // 99: pontoon.meta.v1.CreatePersonalProject
-	(*UpdateProject)(nil),           // 100: pontoon.meta.v1.UpdateProject
-	(*DeleteProject)(nil),           // 101: pontoon.meta.v1.DeleteProject
-	(*SetProjectMember)(nil),        // 102: pontoon.meta.v1.SetProjectMember
-	(*SetProjectRobot)(nil),         // 103: pontoon.meta.v1.SetProjectRobot
-	(*SetProjectProtection)(nil),    // 104: pontoon.meta.v1.SetProjectProtection
-	(*SetReplica)(nil),              // 105: pontoon.meta.v1.SetReplica
-	(*NoteReplica)(nil),             // 106: pontoon.meta.v1.NoteReplica
-	(*ApproveReplicaDeletions)(nil), // 107: pontoon.meta.v1.ApproveReplicaDeletions
-	(*SwapStores)(nil),              // 108: pontoon.meta.v1.SwapStores
-	(*RequestScrub)(nil),            // 109: pontoon.meta.v1.RequestScrub
-	(*NoteScrub)(nil),               // 110: pontoon.meta.v1.NoteScrub
-	(*RecordAnomalies)(nil),         // 111: pontoon.meta.v1.RecordAnomalies
-	(*SetFreeze)(nil),               // 112: pontoon.meta.v1.SetFreeze
-	(*PromoteContent)(nil),          // 113: pontoon.meta.v1.PromoteContent
-	(*CreateWebhook)(nil),           // 114: pontoon.meta.v1.CreateWebhook
-	(*RemoveWebhook)(nil),           // 115: pontoon.meta.v1.RemoveWebhook
-	(*ResendNotices)(nil),           // 116: pontoon.meta.v1.ResendNotices
-	(*ResumeWebhooks)(nil),          // 117: pontoon.meta.v1.ResumeWebhooks
-	(*AdvanceWebhooks)(nil),         // 118: pontoon.meta.v1.AdvanceWebhooks
-	(*UpdateWebhook)(nil),           // 119: pontoon.meta.v1.UpdateWebhook
-	(*PutAcme)(nil),                 // 120: pontoon.meta.v1.PutAcme
-	(*RenewCertificate)(nil),        // 121: pontoon.meta.v1.RenewCertificate
-	(*AdoptStore)(nil),              // 122: pontoon.meta.v1.AdoptStore
-	(*NoteVerified)(nil),            // 123: pontoon.meta.v1.NoteVerified
-	(*DecideStore)(nil),             // 124: pontoon.meta.v1.DecideStore
-	(*OpenCopies)(nil),              // 125: pontoon.meta.v1.OpenCopies
-	(*CommitCopies)(nil),            // 126: pontoon.meta.v1.CommitCopies
-	(*PutRemote)(nil),               // 127: pontoon.meta.v1.PutRemote
-	(*RemoveRemote)(nil),            // 128: pontoon.meta.v1.RemoveRemote
-	(*ResealRemote)(nil),            // 129: pontoon.meta.v1.ResealRemote
-	(*AdoptContent)(nil),            // 130: pontoon.meta.v1.AdoptContent
-	(*RegainBlobs)(nil),             // 131: pontoon.meta.v1.RegainBlobs
-	(*SetProxy)(nil),                // 132: pontoon.meta.v1.SetProxy
-	(*RemoveProxy)(nil),             // 133: pontoon.meta.v1.RemoveProxy
-	(*FollowTag)(nil),               // 134: pontoon.meta.v1.FollowTag
-	(*EvictImage)(nil),              // 135: pontoon.meta.v1.EvictImage
-	(*AdmitImage)(nil),              // 136: pontoon.meta.v1.AdmitImage
-	(*ReleaseImage)(nil),            // 137: pontoon.meta.v1.ReleaseImage
-	(*NoteUpstreamTag)(nil),         // 138: pontoon.meta.v1.NoteUpstreamTag
-	(*CreateMirror)(nil),            // 139: pontoon.meta.v1.CreateMirror
-	(*RemoveMirror)(nil),            // 140: pontoon.meta.v1.RemoveMirror
-	(*SteerMirror)(nil),             // 141: pontoon.meta.v1.SteerMirror
-	(*AdvanceMirror)(nil),           // 142: pontoon.meta.v1.AdvanceMirror
-	(*SaveMirrorUpload)(nil),        // 143: pontoon.meta.v1.SaveMirrorUpload
-	(*UpdateMirror)(nil),            // 144: pontoon.meta.v1.UpdateMirror
-	(*SetVerdictPolicy)(nil),        // 145: pontoon.meta.v1.SetVerdictPolicy
-	(*PutVerdict)(nil),              // 146: pontoon.meta.v1.PutVerdict
-	(*WantExaminations)(nil),        // 147: pontoon.meta.v1.WantExaminations
-	(*SetRevocation)(nil),           // 148: pontoon.meta.v1.SetRevocation
-	(*SetScanners)(nil),             // 149: pontoon.meta.v1.SetScanners
-	(*PutReport)(nil),               // 150: pontoon.meta.v1.PutReport
-	(*PutPackageList)(nil),          // 151: pontoon.meta.v1.PutPackageList
-	(*PutAdvisories)(nil),           // 152: pontoon.meta.v1.PutAdvisories
-	(*SetExemption)(nil),            // 153: pontoon.meta.v1.SetExemption
-	(*SetProjectPolicy)(nil),        // 154: pontoon.meta.v1.SetProjectPolicy
-	(*PutTicket)(nil),               // 155: pontoon.meta.v1.PutTicket
-	(*RequestScan)(nil),             // 156: pontoon.meta.v1.RequestScan
-	(*FinishScan)(nil),              // 157: pontoon.meta.v1.FinishScan
-	(*SetDescription)(nil),          // 158: pontoon.meta.v1.SetDescription
-	(*MeasureDay)(nil),              // 159: pontoon.meta.v1.MeasureDay
-	(*HandOver)(nil),                // 160: pontoon.meta.v1.HandOver
-	(*RemoveRoles)(nil),             // 161: pontoon.meta.v1.RemoveRoles
-	(*RecordUpstream)(nil),          // 162: pontoon.meta.v1.RecordUpstream
-	(*SaveLayerCheckpoint)(nil),     // 163: pontoon.meta.v1.SaveLayerCheckpoint
-	(*ObjectClaim)(nil),             // 164: pontoon.meta.v1.ObjectClaim
-	(*Provenance)(nil),              // 165: pontoon.meta.v1.Provenance
-	(*PushTime)(nil),                // 166: pontoon.meta.v1.PushTime
-	(*Refusal)(nil),                 // 167: pontoon.meta.v1.Refusal
-	(*Policy)(nil),                  // 168: pontoon.meta.v1.Policy
-	(*Settings)(nil),                // 169: pontoon.meta.v1.Settings
-	(*Node)(nil),                    // 170: pontoon.meta.v1.Node
-	(*Part)(nil),                    // 171: pontoon.meta.v1.Part
-	(*Piece)(nil),                   // 172: pontoon.meta.v1.Piece
-	(*Upload)(nil),                  // 173: pontoon.meta.v1.Upload
-	(*Annotation)(nil),              // 174: pontoon.meta.v1.Annotation
-	(ManifestNature)(0),             // 175: pontoon.meta.v1.ManifestNature
-	(*Repository)(nil),              // 176: pontoon.meta.v1.Repository
-	(CycleTrigger)(0),               // 177: pontoon.meta.v1.CycleTrigger
-	(CyclePhase)(0),                 // 178: pontoon.meta.v1.CyclePhase
-	(*CycleCount)(nil),              // 179: pontoon.meta.v1.CycleCount
-	(*CycleKept)(nil),               // 180: pontoon.meta.v1.CycleKept
-	(CycleOutcome)(0),               // 181: pontoon.meta.v1.CycleOutcome
+	(*SealBatch)(nil),               // 67: pontoon.meta.v1.SealBatch
+	(*ApplyPolicy)(nil),             // 68: pontoon.meta.v1.ApplyPolicy
+	(*IssueSecret)(nil),             // 69: pontoon.meta.v1.IssueSecret
+	(*RevokeSecret)(nil),            // 70: pontoon.meta.v1.RevokeSecret
+	(*DisableSubject)(nil),          // 71: pontoon.meta.v1.DisableSubject
+	(*NotePassword)(nil),            // 72: pontoon.meta.v1.NotePassword
+	(*NoteUses)(nil),                // 73: pontoon.meta.v1.NoteUses
+	(*RestoreContent)(nil),          // 74: pontoon.meta.v1.RestoreContent
+	(*RestoreRepository)(nil),       // 75: pontoon.meta.v1.RestoreRepository
+	(*EmptyTrash)(nil),              // 76: pontoon.meta.v1.EmptyTrash
+	(*Tidy)(nil),                    // 77: pontoon.meta.v1.Tidy
+	(*SetRetention)(nil),            // 78: pontoon.meta.v1.SetRetention
+	(*BeginRun)(nil),                // 79: pontoon.meta.v1.BeginRun
+	(*ExpireTags)(nil),              // 80: pontoon.meta.v1.ExpireTags
+	(*EndRun)(nil),                  // 81: pontoon.meta.v1.EndRun
+	(*SetQuota)(nil),                // 82: pontoon.meta.v1.SetQuota
+	(*SetPin)(nil),                  // 83: pontoon.meta.v1.SetPin
+	(*NoteAccount)(nil),             // 84: pontoon.meta.v1.NoteAccount
+	(*ForgetAccount)(nil),           // 85: pontoon.meta.v1.ForgetAccount
+	(*TradeToken)(nil),              // 86: pontoon.meta.v1.TradeToken
+	(*SwapFailedBinds)(nil),         // 87: pontoon.meta.v1.SwapFailedBinds
+	(*OpenSession)(nil),             // 88: pontoon.meta.v1.OpenSession
+	(*EndSession)(nil),              // 89: pontoon.meta.v1.EndSession
+	(*CreateUser)(nil),              // 90: pontoon.meta.v1.CreateUser
+	(*ImportUsers)(nil),             // 91: pontoon.meta.v1.ImportUsers
+	(*UpdateUser)(nil),              // 92: pontoon.meta.v1.UpdateUser
+	(*DeleteUser)(nil),              // 93: pontoon.meta.v1.DeleteUser
+	(*RedeemLink)(nil),              // 94: pontoon.meta.v1.RedeemLink
+	(*ChangeCredentials)(nil),       // 95: pontoon.meta.v1.ChangeCredentials
+	(*UseCode)(nil),                 // 96: pontoon.meta.v1.UseCode
+	(*ResealUsers)(nil),             // 97: pontoon.meta.v1.ResealUsers
+	(*ImportCredentials)(nil),       // 98: pontoon.meta.v1.ImportCredentials
+	(*CreateProject)(nil),           // 99: pontoon.meta.v1.CreateProject
+	(*CreatePersonalProject)(nil),   // 100: pontoon.meta.v1.CreatePersonalProject
+	(*UpdateProject)(nil),           // 101: pontoon.meta.v1.UpdateProject
+	(*DeleteProject)(nil),           // 102: pontoon.meta.v1.DeleteProject
+	(*SetProjectMember)(nil),        // 103: pontoon.meta.v1.SetProjectMember
+	(*SetProjectRobot)(nil),         // 104: pontoon.meta.v1.SetProjectRobot
+	(*SetProjectProtection)(nil),    // 105: pontoon.meta.v1.SetProjectProtection
+	(*SetReplica)(nil),              // 106: pontoon.meta.v1.SetReplica
+	(*NoteReplica)(nil),             // 107: pontoon.meta.v1.NoteReplica
+	(*ApproveReplicaDeletions)(nil), // 108: pontoon.meta.v1.ApproveReplicaDeletions
+	(*SwapStores)(nil),              // 109: pontoon.meta.v1.SwapStores
+	(*RequestScrub)(nil),            // 110: pontoon.meta.v1.RequestScrub
+	(*NoteScrub)(nil),               // 111: pontoon.meta.v1.NoteScrub
+	(*RecordAnomalies)(nil),         // 112: pontoon.meta.v1.RecordAnomalies
+	(*SetFreeze)(nil),               // 113: pontoon.meta.v1.SetFreeze
+	(*PromoteContent)(nil),          // 114: pontoon.meta.v1.PromoteContent
+	(*CreateWebhook)(nil),           // 115: pontoon.meta.v1.CreateWebhook
+	(*RemoveWebhook)(nil),           // 116: pontoon.meta.v1.RemoveWebhook
+	(*ResendNotices)(nil),           // 117: pontoon.meta.v1.ResendNotices
+	(*ResumeWebhooks)(nil),          // 118: pontoon.meta.v1.ResumeWebhooks
+	(*AdvanceWebhooks)(nil),         // 119: pontoon.meta.v1.AdvanceWebhooks
+	(*UpdateWebhook)(nil),           // 120: pontoon.meta.v1.UpdateWebhook
+	(*PutAcme)(nil),                 // 121: pontoon.meta.v1.PutAcme
+	(*RenewCertificate)(nil),        // 122: pontoon.meta.v1.RenewCertificate
+	(*AdoptStore)(nil),              // 123: pontoon.meta.v1.AdoptStore
+	(*NoteVerified)(nil),            // 124: pontoon.meta.v1.NoteVerified
+	(*DecideStore)(nil),             // 125: pontoon.meta.v1.DecideStore
+	(*OpenCopies)(nil),              // 126: pontoon.meta.v1.OpenCopies
+	(*CommitCopies)(nil),            // 127: pontoon.meta.v1.CommitCopies
+	(*PutRemote)(nil),               // 128: pontoon.meta.v1.PutRemote
+	(*RemoveRemote)(nil),            // 129: pontoon.meta.v1.RemoveRemote
+	(*ResealRemote)(nil),            // 130: pontoon.meta.v1.ResealRemote
+	(*AdoptContent)(nil),            // 131: pontoon.meta.v1.AdoptContent
+	(*RegainBlobs)(nil),             // 132: pontoon.meta.v1.RegainBlobs
+	(*SetProxy)(nil),                // 133: pontoon.meta.v1.SetProxy
+	(*RemoveProxy)(nil),             // 134: pontoon.meta.v1.RemoveProxy
+	(*FollowTag)(nil),               // 135: pontoon.meta.v1.FollowTag
+	(*EvictImage)(nil),              // 136: pontoon.meta.v1.EvictImage
+	(*AdmitImage)(nil),              // 137: pontoon.meta.v1.AdmitImage
+	(*ReleaseImage)(nil),            // 138: pontoon.meta.v1.ReleaseImage
+	(*NoteUpstreamTag)(nil),         // 139: pontoon.meta.v1.NoteUpstreamTag
+	(*CreateMirror)(nil),            // 140: pontoon.meta.v1.CreateMirror
+	(*RemoveMirror)(nil),            // 141: pontoon.meta.v1.RemoveMirror
+	(*SteerMirror)(nil),             // 142: pontoon.meta.v1.SteerMirror
+	(*AdvanceMirror)(nil),           // 143: pontoon.meta.v1.AdvanceMirror
+	(*SaveMirrorUpload)(nil),        // 144: pontoon.meta.v1.SaveMirrorUpload
+	(*UpdateMirror)(nil),            // 145: pontoon.meta.v1.UpdateMirror
+	(*SetVerdictPolicy)(nil),        // 146: pontoon.meta.v1.SetVerdictPolicy
+	(*PutVerdict)(nil),              // 147: pontoon.meta.v1.PutVerdict
+	(*WantExaminations)(nil),        // 148: pontoon.meta.v1.WantExaminations
+	(*SetRevocation)(nil),           // 149: pontoon.meta.v1.SetRevocation
+	(*SetScanners)(nil),             // 150: pontoon.meta.v1.SetScanners
+	(*PutReport)(nil),               // 151: pontoon.meta.v1.PutReport
+	(*PutPackageList)(nil),          // 152: pontoon.meta.v1.PutPackageList
+	(*PutAdvisories)(nil),           // 153: pontoon.meta.v1.PutAdvisories
+	(*SetExemption)(nil),            // 154: pontoon.meta.v1.SetExemption
+	(*SetProjectPolicy)(nil),        // 155: pontoon.meta.v1.SetProjectPolicy
+	(*PutTicket)(nil),               // 156: pontoon.meta.v1.PutTicket
+	(*RequestScan)(nil),             // 157: pontoon.meta.v1.RequestScan
+	(*FinishScan)(nil),              // 158: pontoon.meta.v1.FinishScan
+	(*SetDescription)(nil),          // 159: pontoon.meta.v1.SetDescription
+	(*MeasureDay)(nil),              // 160: pontoon.meta.v1.MeasureDay
+	(*HandOver)(nil),                // 161: pontoon.meta.v1.HandOver
+	(*RemoveRoles)(nil),             // 162: pontoon.meta.v1.RemoveRoles
+	(*RecordUpstream)(nil),          // 163: pontoon.meta.v1.RecordUpstream
+	(*SaveLayerCheckpoint)(nil),     // 164: pontoon.meta.v1.SaveLayerCheckpoint
+	(*ObjectClaim)(nil),             // 165: pontoon.meta.v1.ObjectClaim
+	(*Provenance)(nil),              // 166: pontoon.meta.v1.Provenance
+	(*PushTime)(nil),                // 167: pontoon.meta.v1.PushTime
+	(*Refusal)(nil),                 // 168: pontoon.meta.v1.Refusal
+	(*Policy)(nil),                  // 169: pontoon.meta.v1.Policy
+	(*Settings)(nil),                // 170: pontoon.meta.v1.Settings
+	(*Node)(nil),                    // 171: pontoon.meta.v1.Node
+	(*Part)(nil),                    // 172: pontoon.meta.v1.Part
+	(*Piece)(nil),                   // 173: pontoon.meta.v1.Piece
+	(*Upload)(nil),                  // 174: pontoon.meta.v1.Upload
+	(*Annotation)(nil),              // 175: pontoon.meta.v1.Annotation
+	(ManifestNature)(0),             // 176: pontoon.meta.v1.ManifestNature
+	(*Repository)(nil),              // 177: pontoon.meta.v1.Repository
+	(CycleTrigger)(0),               // 178: pontoon.meta.v1.CycleTrigger
+	(CyclePhase)(0),                 // 179: pontoon.meta.v1.CyclePhase
+	(*CycleCount)(nil),              // 180: pontoon.meta.v1.CycleCount
+	(*CycleKept)(nil),               // 181: pontoon.meta.v1.CycleKept
+	(CycleOutcome)(0),               // 182: pontoon.meta.v1.CycleOutcome
 }
 var file_pontoon_meta_v1_command_proto_depIdxs = []int32{
 	1,   // 0: pontoon.meta.v1.Entry.commands:type_name -> pontoon.meta.v1.Command
@@ -7262,181 +7291,182 @@ var file_pontoon_meta_v1_command_proto_depIdxs = []int32{
 	64,  // 13: pontoon.meta.v1.Command.remove_alias:type_name -> pontoon.meta.v1.RemoveAlias
 	65,  // 14: pontoon.meta.v1.Command.change_region_store:type_name -> pontoon.meta.v1.ChangeRegionStore
 	66,  // 15: pontoon.meta.v1.Command.note_region_copies:type_name -> pontoon.meta.v1.NoteRegionCopies
-	21,  // 16: pontoon.meta.v1.Command.open_upload:type_name -> pontoon.meta.v1.OpenUpload
-	22,  // 17: pontoon.meta.v1.Command.take_upload:type_name -> pontoon.meta.v1.TakeUpload
-	23,  // 18: pontoon.meta.v1.Command.save_upload:type_name -> pontoon.meta.v1.SaveUpload
-	24,  // 19: pontoon.meta.v1.Command.commit_upload:type_name -> pontoon.meta.v1.CommitUpload
-	26,  // 20: pontoon.meta.v1.Command.cancel_upload:type_name -> pontoon.meta.v1.CancelUpload
-	27,  // 21: pontoon.meta.v1.Command.expire_uploads:type_name -> pontoon.meta.v1.ExpireUploads
-	28,  // 22: pontoon.meta.v1.Command.mount_blob:type_name -> pontoon.meta.v1.MountBlob
-	29,  // 23: pontoon.meta.v1.Command.confirm_content:type_name -> pontoon.meta.v1.ConfirmContent
-	30,  // 24: pontoon.meta.v1.Command.delete_blob:type_name -> pontoon.meta.v1.DeleteBlob
-	31,  // 25: pontoon.meta.v1.Command.mark_lost:type_name -> pontoon.meta.v1.MarkLost
-	32,  // 26: pontoon.meta.v1.Command.put_manifest:type_name -> pontoon.meta.v1.PutManifest
-	34,  // 27: pontoon.meta.v1.Command.delete_manifest:type_name -> pontoon.meta.v1.DeleteManifest
-	35,  // 28: pontoon.meta.v1.Command.delete_tag:type_name -> pontoon.meta.v1.DeleteTag
-	36,  // 29: pontoon.meta.v1.Command.delete_repository:type_name -> pontoon.meta.v1.DeleteRepository
-	37,  // 30: pontoon.meta.v1.Command.add_pulls:type_name -> pontoon.meta.v1.AddPulls
-	39,  // 31: pontoon.meta.v1.Command.acquire_lock:type_name -> pontoon.meta.v1.AcquireLock
-	40,  // 32: pontoon.meta.v1.Command.renew_lock:type_name -> pontoon.meta.v1.RenewLock
-	41,  // 33: pontoon.meta.v1.Command.release_lock:type_name -> pontoon.meta.v1.ReleaseLock
-	42,  // 34: pontoon.meta.v1.Command.expire_locks:type_name -> pontoon.meta.v1.ExpireLocks
-	43,  // 35: pontoon.meta.v1.Command.trim_events:type_name -> pontoon.meta.v1.TrimEvents
-	17,  // 36: pontoon.meta.v1.Command.raise_version:type_name -> pontoon.meta.v1.RaiseVersion
-	18,  // 37: pontoon.meta.v1.Command.raise_incarnation:type_name -> pontoon.meta.v1.RaiseIncarnation
-	44,  // 38: pontoon.meta.v1.Command.request_cycle:type_name -> pontoon.meta.v1.RequestCycle
-	45,  // 39: pontoon.meta.v1.Command.begin_cycle:type_name -> pontoon.meta.v1.BeginCycle
-	46,  // 40: pontoon.meta.v1.Command.advance_cycle:type_name -> pontoon.meta.v1.AdvanceCycle
-	47,  // 41: pontoon.meta.v1.Command.condemn_blobs:type_name -> pontoon.meta.v1.CondemnBlobs
-	48,  // 42: pontoon.meta.v1.Command.delete_untagged:type_name -> pontoon.meta.v1.DeleteUntagged
-	49,  // 43: pontoon.meta.v1.Command.forget_keys:type_name -> pontoon.meta.v1.ForgetKeys
-	50,  // 44: pontoon.meta.v1.Command.open_backup:type_name -> pontoon.meta.v1.OpenBackup
-	51,  // 45: pontoon.meta.v1.Command.complete_backup:type_name -> pontoon.meta.v1.CompleteBackup
-	52,  // 46: pontoon.meta.v1.Command.retire_backup:type_name -> pontoon.meta.v1.RetireBackup
-	53,  // 47: pontoon.meta.v1.Command.forget_backup:type_name -> pontoon.meta.v1.ForgetBackup
-	54,  // 48: pontoon.meta.v1.Command.link_manifests:type_name -> pontoon.meta.v1.LinkManifests
-	67,  // 49: pontoon.meta.v1.Command.apply_policy:type_name -> pontoon.meta.v1.ApplyPolicy
-	68,  // 50: pontoon.meta.v1.Command.issue_secret:type_name -> pontoon.meta.v1.IssueSecret
-	69,  // 51: pontoon.meta.v1.Command.revoke_secret:type_name -> pontoon.meta.v1.RevokeSecret
-	70,  // 52: pontoon.meta.v1.Command.disable_subject:type_name -> pontoon.meta.v1.DisableSubject
-	71,  // 53: pontoon.meta.v1.Command.note_password:type_name -> pontoon.meta.v1.NotePassword
-	72,  // 54: pontoon.meta.v1.Command.note_uses:type_name -> pontoon.meta.v1.NoteUses
-	56,  // 55: pontoon.meta.v1.Command.move_cursor:type_name -> pontoon.meta.v1.MoveCursor
-	57,  // 56: pontoon.meta.v1.Command.keep_audit:type_name -> pontoon.meta.v1.KeepAudit
-	73,  // 57: pontoon.meta.v1.Command.restore_content:type_name -> pontoon.meta.v1.RestoreContent
-	74,  // 58: pontoon.meta.v1.Command.restore_repository:type_name -> pontoon.meta.v1.RestoreRepository
-	75,  // 59: pontoon.meta.v1.Command.empty_trash:type_name -> pontoon.meta.v1.EmptyTrash
-	76,  // 60: pontoon.meta.v1.Command.tidy:type_name -> pontoon.meta.v1.Tidy
-	77,  // 61: pontoon.meta.v1.Command.set_retention:type_name -> pontoon.meta.v1.SetRetention
-	78,  // 62: pontoon.meta.v1.Command.begin_run:type_name -> pontoon.meta.v1.BeginRun
-	79,  // 63: pontoon.meta.v1.Command.expire_tags:type_name -> pontoon.meta.v1.ExpireTags
-	80,  // 64: pontoon.meta.v1.Command.end_run:type_name -> pontoon.meta.v1.EndRun
-	81,  // 65: pontoon.meta.v1.Command.set_quota:type_name -> pontoon.meta.v1.SetQuota
-	82,  // 66: pontoon.meta.v1.Command.set_pin:type_name -> pontoon.meta.v1.SetPin
-	83,  // 67: pontoon.meta.v1.Command.note_account:type_name -> pontoon.meta.v1.NoteAccount
-	84,  // 68: pontoon.meta.v1.Command.forget_account:type_name -> pontoon.meta.v1.ForgetAccount
-	85,  // 69: pontoon.meta.v1.Command.trade_token:type_name -> pontoon.meta.v1.TradeToken
-	86,  // 70: pontoon.meta.v1.Command.swap_failed_binds:type_name -> pontoon.meta.v1.SwapFailedBinds
-	87,  // 71: pontoon.meta.v1.Command.open_session:type_name -> pontoon.meta.v1.OpenSession
-	88,  // 72: pontoon.meta.v1.Command.end_session:type_name -> pontoon.meta.v1.EndSession
-	89,  // 73: pontoon.meta.v1.Command.create_user:type_name -> pontoon.meta.v1.CreateUser
-	90,  // 74: pontoon.meta.v1.Command.import_users:type_name -> pontoon.meta.v1.ImportUsers
-	91,  // 75: pontoon.meta.v1.Command.update_user:type_name -> pontoon.meta.v1.UpdateUser
-	92,  // 76: pontoon.meta.v1.Command.delete_user:type_name -> pontoon.meta.v1.DeleteUser
-	93,  // 77: pontoon.meta.v1.Command.redeem_link:type_name -> pontoon.meta.v1.RedeemLink
-	94,  // 78: pontoon.meta.v1.Command.change_credentials:type_name -> pontoon.meta.v1.ChangeCredentials
-	95,  // 79: pontoon.meta.v1.Command.use_code:type_name -> pontoon.meta.v1.UseCode
-	96,  // 80: pontoon.meta.v1.Command.reseal_users:type_name -> pontoon.meta.v1.ResealUsers
-	97,  // 81: pontoon.meta.v1.Command.import_credentials:type_name -> pontoon.meta.v1.ImportCredentials
-	98,  // 82: pontoon.meta.v1.Command.create_project:type_name -> pontoon.meta.v1.CreateProject
-	99,  // 83: pontoon.meta.v1.Command.create_personal_project:type_name -> pontoon.meta.v1.CreatePersonalProject
-	100, // 84: pontoon.meta.v1.Command.update_project:type_name -> pontoon.meta.v1.UpdateProject
-	101, // 85: pontoon.meta.v1.Command.delete_project:type_name -> pontoon.meta.v1.DeleteProject
-	102, // 86: pontoon.meta.v1.Command.set_project_member:type_name -> pontoon.meta.v1.SetProjectMember
-	103, // 87: pontoon.meta.v1.Command.set_project_robot:type_name -> pontoon.meta.v1.SetProjectRobot
-	104, // 88: pontoon.meta.v1.Command.set_project_protection:type_name -> pontoon.meta.v1.SetProjectProtection
-	105, // 89: pontoon.meta.v1.Command.set_replica:type_name -> pontoon.meta.v1.SetReplica
-	106, // 90: pontoon.meta.v1.Command.note_replica:type_name -> pontoon.meta.v1.NoteReplica
-	107, // 91: pontoon.meta.v1.Command.approve_replica_deletions:type_name -> pontoon.meta.v1.ApproveReplicaDeletions
-	108, // 92: pontoon.meta.v1.Command.swap_stores:type_name -> pontoon.meta.v1.SwapStores
-	109, // 93: pontoon.meta.v1.Command.request_scrub:type_name -> pontoon.meta.v1.RequestScrub
-	110, // 94: pontoon.meta.v1.Command.note_scrub:type_name -> pontoon.meta.v1.NoteScrub
-	111, // 95: pontoon.meta.v1.Command.record_anomalies:type_name -> pontoon.meta.v1.RecordAnomalies
-	112, // 96: pontoon.meta.v1.Command.set_freeze:type_name -> pontoon.meta.v1.SetFreeze
-	113, // 97: pontoon.meta.v1.Command.promote_content:type_name -> pontoon.meta.v1.PromoteContent
-	114, // 98: pontoon.meta.v1.Command.create_webhook:type_name -> pontoon.meta.v1.CreateWebhook
-	115, // 99: pontoon.meta.v1.Command.remove_webhook:type_name -> pontoon.meta.v1.RemoveWebhook
-	116, // 100: pontoon.meta.v1.Command.resend_notices:type_name -> pontoon.meta.v1.ResendNotices
-	117, // 101: pontoon.meta.v1.Command.resume_webhooks:type_name -> pontoon.meta.v1.ResumeWebhooks
-	118, // 102: pontoon.meta.v1.Command.advance_webhooks:type_name -> pontoon.meta.v1.AdvanceWebhooks
-	119, // 103: pontoon.meta.v1.Command.update_webhook:type_name -> pontoon.meta.v1.UpdateWebhook
-	120, // 104: pontoon.meta.v1.Command.put_acme:type_name -> pontoon.meta.v1.PutAcme
-	121, // 105: pontoon.meta.v1.Command.renew_certificate:type_name -> pontoon.meta.v1.RenewCertificate
-	122, // 106: pontoon.meta.v1.Command.adopt_store:type_name -> pontoon.meta.v1.AdoptStore
-	123, // 107: pontoon.meta.v1.Command.note_verified:type_name -> pontoon.meta.v1.NoteVerified
-	124, // 108: pontoon.meta.v1.Command.decide_store:type_name -> pontoon.meta.v1.DecideStore
-	125, // 109: pontoon.meta.v1.Command.open_copies:type_name -> pontoon.meta.v1.OpenCopies
-	126, // 110: pontoon.meta.v1.Command.commit_copies:type_name -> pontoon.meta.v1.CommitCopies
-	127, // 111: pontoon.meta.v1.Command.put_remote:type_name -> pontoon.meta.v1.PutRemote
-	128, // 112: pontoon.meta.v1.Command.remove_remote:type_name -> pontoon.meta.v1.RemoveRemote
-	129, // 113: pontoon.meta.v1.Command.reseal_remote:type_name -> pontoon.meta.v1.ResealRemote
-	130, // 114: pontoon.meta.v1.Command.adopt_content:type_name -> pontoon.meta.v1.AdoptContent
-	131, // 115: pontoon.meta.v1.Command.regain_blobs:type_name -> pontoon.meta.v1.RegainBlobs
-	132, // 116: pontoon.meta.v1.Command.set_proxy:type_name -> pontoon.meta.v1.SetProxy
-	133, // 117: pontoon.meta.v1.Command.remove_proxy:type_name -> pontoon.meta.v1.RemoveProxy
-	134, // 118: pontoon.meta.v1.Command.follow_tag:type_name -> pontoon.meta.v1.FollowTag
-	135, // 119: pontoon.meta.v1.Command.evict_image:type_name -> pontoon.meta.v1.EvictImage
-	136, // 120: pontoon.meta.v1.Command.admit_image:type_name -> pontoon.meta.v1.AdmitImage
-	137, // 121: pontoon.meta.v1.Command.release_image:type_name -> pontoon.meta.v1.ReleaseImage
-	138, // 122: pontoon.meta.v1.Command.note_upstream_tag:type_name -> pontoon.meta.v1.NoteUpstreamTag
-	139, // 123: pontoon.meta.v1.Command.create_mirror:type_name -> pontoon.meta.v1.CreateMirror
-	140, // 124: pontoon.meta.v1.Command.remove_mirror:type_name -> pontoon.meta.v1.RemoveMirror
-	141, // 125: pontoon.meta.v1.Command.steer_mirror:type_name -> pontoon.meta.v1.SteerMirror
-	142, // 126: pontoon.meta.v1.Command.advance_mirror:type_name -> pontoon.meta.v1.AdvanceMirror
-	143, // 127: pontoon.meta.v1.Command.save_mirror_upload:type_name -> pontoon.meta.v1.SaveMirrorUpload
-	144, // 128: pontoon.meta.v1.Command.update_mirror:type_name -> pontoon.meta.v1.UpdateMirror
-	145, // 129: pontoon.meta.v1.Command.set_verdict_policy:type_name -> pontoon.meta.v1.SetVerdictPolicy
-	146, // 130: pontoon.meta.v1.Command.put_verdict:type_name -> pontoon.meta.v1.PutVerdict
-	147, // 131: pontoon.meta.v1.Command.want_examinations:type_name -> pontoon.meta.v1.WantExaminations
-	148, // 132: pontoon.meta.v1.Command.set_revocation:type_name -> pontoon.meta.v1.SetRevocation
-	149, // 133: pontoon.meta.v1.Command.set_scanners:type_name -> pontoon.meta.v1.SetScanners
-	150, // 134: pontoon.meta.v1.Command.put_report:type_name -> pontoon.meta.v1.PutReport
-	151, // 135: pontoon.meta.v1.Command.put_package_list:type_name -> pontoon.meta.v1.PutPackageList
-	152, // 136: pontoon.meta.v1.Command.put_advisories:type_name -> pontoon.meta.v1.PutAdvisories
-	153, // 137: pontoon.meta.v1.Command.set_exemption:type_name -> pontoon.meta.v1.SetExemption
-	154, // 138: pontoon.meta.v1.Command.set_project_policy:type_name -> pontoon.meta.v1.SetProjectPolicy
-	155, // 139: pontoon.meta.v1.Command.put_ticket:type_name -> pontoon.meta.v1.PutTicket
-	156, // 140: pontoon.meta.v1.Command.request_scan:type_name -> pontoon.meta.v1.RequestScan
-	157, // 141: pontoon.meta.v1.Command.finish_scan:type_name -> pontoon.meta.v1.FinishScan
-	158, // 142: pontoon.meta.v1.Command.set_description:type_name -> pontoon.meta.v1.SetDescription
-	159, // 143: pontoon.meta.v1.Command.measure_day:type_name -> pontoon.meta.v1.MeasureDay
-	160, // 144: pontoon.meta.v1.Command.hand_over:type_name -> pontoon.meta.v1.HandOver
-	161, // 145: pontoon.meta.v1.Command.remove_roles:type_name -> pontoon.meta.v1.RemoveRoles
-	162, // 146: pontoon.meta.v1.Command.record_upstream:type_name -> pontoon.meta.v1.RecordUpstream
-	2,   // 147: pontoon.meta.v1.Command.change_objects:type_name -> pontoon.meta.v1.ChangeObjects
-	163, // 148: pontoon.meta.v1.Command.save_layer_checkpoint:type_name -> pontoon.meta.v1.SaveLayerCheckpoint
-	3,   // 149: pontoon.meta.v1.ChangeObjects.steps:type_name -> pontoon.meta.v1.ObjectStep
-	164, // 150: pontoon.meta.v1.ObjectStep.claims:type_name -> pontoon.meta.v1.ObjectClaim
-	1,   // 151: pontoon.meta.v1.ObjectStep.commands:type_name -> pontoon.meta.v1.Command
-	5,   // 152: pontoon.meta.v1.Envelope.actor:type_name -> pontoon.meta.v1.Actor
-	7,   // 153: pontoon.meta.v1.Envelope.origin:type_name -> pontoon.meta.v1.Origin
-	165, // 154: pontoon.meta.v1.Envelope.provenance:type_name -> pontoon.meta.v1.Provenance
-	166, // 155: pontoon.meta.v1.Envelope.push_time:type_name -> pontoon.meta.v1.PushTime
-	6,   // 156: pontoon.meta.v1.Actor.grants:type_name -> pontoon.meta.v1.Grant
-	167, // 157: pontoon.meta.v1.Result.refusal:type_name -> pontoon.meta.v1.Refusal
-	9,   // 158: pontoon.meta.v1.Result.upload:type_name -> pontoon.meta.v1.UploadResult
-	10,  // 159: pontoon.meta.v1.Result.blob:type_name -> pontoon.meta.v1.BlobResult
-	11,  // 160: pontoon.meta.v1.Result.manifest:type_name -> pontoon.meta.v1.ManifestResult
-	12,  // 161: pontoon.meta.v1.Result.lock:type_name -> pontoon.meta.v1.LockResult
-	13,  // 162: pontoon.meta.v1.Result.count:type_name -> pontoon.meta.v1.CountResult
-	168, // 163: pontoon.meta.v1.InitCluster.policy:type_name -> pontoon.meta.v1.Policy
-	89,  // 164: pontoon.meta.v1.InitCluster.user:type_name -> pontoon.meta.v1.CreateUser
-	169, // 165: pontoon.meta.v1.OpenTerm.settings:type_name -> pontoon.meta.v1.Settings
-	170, // 166: pontoon.meta.v1.PutNode.node:type_name -> pontoon.meta.v1.Node
-	171, // 167: pontoon.meta.v1.SaveUpload.parts:type_name -> pontoon.meta.v1.Part
-	172, // 168: pontoon.meta.v1.SaveUpload.pieces:type_name -> pontoon.meta.v1.Piece
-	25,  // 169: pontoon.meta.v1.SaveUpload.open:type_name -> pontoon.meta.v1.DeferredOpen
-	173, // 170: pontoon.meta.v1.SaveUpload.second:type_name -> pontoon.meta.v1.Upload
-	172, // 171: pontoon.meta.v1.CommitUpload.superseded:type_name -> pontoon.meta.v1.Piece
-	25,  // 172: pontoon.meta.v1.CommitUpload.open:type_name -> pontoon.meta.v1.DeferredOpen
-	24,  // 173: pontoon.meta.v1.PutManifest.upload:type_name -> pontoon.meta.v1.CommitUpload
-	174, // 174: pontoon.meta.v1.PutManifest.annotations:type_name -> pontoon.meta.v1.Annotation
-	33,  // 175: pontoon.meta.v1.PutManifest.condition:type_name -> pontoon.meta.v1.TagCondition
-	175, // 176: pontoon.meta.v1.PutManifest.nature:type_name -> pontoon.meta.v1.ManifestNature
-	33,  // 177: pontoon.meta.v1.DeleteTag.condition:type_name -> pontoon.meta.v1.TagCondition
-	176, // 178: pontoon.meta.v1.DeleteRepository.seen:type_name -> pontoon.meta.v1.Repository
-	38,  // 179: pontoon.meta.v1.AddPulls.pulls:type_name -> pontoon.meta.v1.PullCount
-	177, // 180: pontoon.meta.v1.BeginCycle.trigger:type_name -> pontoon.meta.v1.CycleTrigger
-	178, // 181: pontoon.meta.v1.AdvanceCycle.phase:type_name -> pontoon.meta.v1.CyclePhase
-	179, // 182: pontoon.meta.v1.AdvanceCycle.count:type_name -> pontoon.meta.v1.CycleCount
-	180, // 183: pontoon.meta.v1.AdvanceCycle.kept:type_name -> pontoon.meta.v1.CycleKept
-	181, // 184: pontoon.meta.v1.AdvanceCycle.outcome:type_name -> pontoon.meta.v1.CycleOutcome
-	55,  // 185: pontoon.meta.v1.LinkManifests.manifests:type_name -> pontoon.meta.v1.OptionalBlobs
-	186, // [186:186] is the sub-list for method output_type
-	186, // [186:186] is the sub-list for method input_type
-	186, // [186:186] is the sub-list for extension type_name
-	186, // [186:186] is the sub-list for extension extendee
-	0,   // [0:186] is the sub-list for field type_name
+	67,  // 16: pontoon.meta.v1.Command.seal_batch:type_name -> pontoon.meta.v1.SealBatch
+	21,  // 17: pontoon.meta.v1.Command.open_upload:type_name -> pontoon.meta.v1.OpenUpload
+	22,  // 18: pontoon.meta.v1.Command.take_upload:type_name -> pontoon.meta.v1.TakeUpload
+	23,  // 19: pontoon.meta.v1.Command.save_upload:type_name -> pontoon.meta.v1.SaveUpload
+	24,  // 20: pontoon.meta.v1.Command.commit_upload:type_name -> pontoon.meta.v1.CommitUpload
+	26,  // 21: pontoon.meta.v1.Command.cancel_upload:type_name -> pontoon.meta.v1.CancelUpload
+	27,  // 22: pontoon.meta.v1.Command.expire_uploads:type_name -> pontoon.meta.v1.ExpireUploads
+	28,  // 23: pontoon.meta.v1.Command.mount_blob:type_name -> pontoon.meta.v1.MountBlob
+	29,  // 24: pontoon.meta.v1.Command.confirm_content:type_name -> pontoon.meta.v1.ConfirmContent
+	30,  // 25: pontoon.meta.v1.Command.delete_blob:type_name -> pontoon.meta.v1.DeleteBlob
+	31,  // 26: pontoon.meta.v1.Command.mark_lost:type_name -> pontoon.meta.v1.MarkLost
+	32,  // 27: pontoon.meta.v1.Command.put_manifest:type_name -> pontoon.meta.v1.PutManifest
+	34,  // 28: pontoon.meta.v1.Command.delete_manifest:type_name -> pontoon.meta.v1.DeleteManifest
+	35,  // 29: pontoon.meta.v1.Command.delete_tag:type_name -> pontoon.meta.v1.DeleteTag
+	36,  // 30: pontoon.meta.v1.Command.delete_repository:type_name -> pontoon.meta.v1.DeleteRepository
+	37,  // 31: pontoon.meta.v1.Command.add_pulls:type_name -> pontoon.meta.v1.AddPulls
+	39,  // 32: pontoon.meta.v1.Command.acquire_lock:type_name -> pontoon.meta.v1.AcquireLock
+	40,  // 33: pontoon.meta.v1.Command.renew_lock:type_name -> pontoon.meta.v1.RenewLock
+	41,  // 34: pontoon.meta.v1.Command.release_lock:type_name -> pontoon.meta.v1.ReleaseLock
+	42,  // 35: pontoon.meta.v1.Command.expire_locks:type_name -> pontoon.meta.v1.ExpireLocks
+	43,  // 36: pontoon.meta.v1.Command.trim_events:type_name -> pontoon.meta.v1.TrimEvents
+	17,  // 37: pontoon.meta.v1.Command.raise_version:type_name -> pontoon.meta.v1.RaiseVersion
+	18,  // 38: pontoon.meta.v1.Command.raise_incarnation:type_name -> pontoon.meta.v1.RaiseIncarnation
+	44,  // 39: pontoon.meta.v1.Command.request_cycle:type_name -> pontoon.meta.v1.RequestCycle
+	45,  // 40: pontoon.meta.v1.Command.begin_cycle:type_name -> pontoon.meta.v1.BeginCycle
+	46,  // 41: pontoon.meta.v1.Command.advance_cycle:type_name -> pontoon.meta.v1.AdvanceCycle
+	47,  // 42: pontoon.meta.v1.Command.condemn_blobs:type_name -> pontoon.meta.v1.CondemnBlobs
+	48,  // 43: pontoon.meta.v1.Command.delete_untagged:type_name -> pontoon.meta.v1.DeleteUntagged
+	49,  // 44: pontoon.meta.v1.Command.forget_keys:type_name -> pontoon.meta.v1.ForgetKeys
+	50,  // 45: pontoon.meta.v1.Command.open_backup:type_name -> pontoon.meta.v1.OpenBackup
+	51,  // 46: pontoon.meta.v1.Command.complete_backup:type_name -> pontoon.meta.v1.CompleteBackup
+	52,  // 47: pontoon.meta.v1.Command.retire_backup:type_name -> pontoon.meta.v1.RetireBackup
+	53,  // 48: pontoon.meta.v1.Command.forget_backup:type_name -> pontoon.meta.v1.ForgetBackup
+	54,  // 49: pontoon.meta.v1.Command.link_manifests:type_name -> pontoon.meta.v1.LinkManifests
+	68,  // 50: pontoon.meta.v1.Command.apply_policy:type_name -> pontoon.meta.v1.ApplyPolicy
+	69,  // 51: pontoon.meta.v1.Command.issue_secret:type_name -> pontoon.meta.v1.IssueSecret
+	70,  // 52: pontoon.meta.v1.Command.revoke_secret:type_name -> pontoon.meta.v1.RevokeSecret
+	71,  // 53: pontoon.meta.v1.Command.disable_subject:type_name -> pontoon.meta.v1.DisableSubject
+	72,  // 54: pontoon.meta.v1.Command.note_password:type_name -> pontoon.meta.v1.NotePassword
+	73,  // 55: pontoon.meta.v1.Command.note_uses:type_name -> pontoon.meta.v1.NoteUses
+	56,  // 56: pontoon.meta.v1.Command.move_cursor:type_name -> pontoon.meta.v1.MoveCursor
+	57,  // 57: pontoon.meta.v1.Command.keep_audit:type_name -> pontoon.meta.v1.KeepAudit
+	74,  // 58: pontoon.meta.v1.Command.restore_content:type_name -> pontoon.meta.v1.RestoreContent
+	75,  // 59: pontoon.meta.v1.Command.restore_repository:type_name -> pontoon.meta.v1.RestoreRepository
+	76,  // 60: pontoon.meta.v1.Command.empty_trash:type_name -> pontoon.meta.v1.EmptyTrash
+	77,  // 61: pontoon.meta.v1.Command.tidy:type_name -> pontoon.meta.v1.Tidy
+	78,  // 62: pontoon.meta.v1.Command.set_retention:type_name -> pontoon.meta.v1.SetRetention
+	79,  // 63: pontoon.meta.v1.Command.begin_run:type_name -> pontoon.meta.v1.BeginRun
+	80,  // 64: pontoon.meta.v1.Command.expire_tags:type_name -> pontoon.meta.v1.ExpireTags
+	81,  // 65: pontoon.meta.v1.Command.end_run:type_name -> pontoon.meta.v1.EndRun
+	82,  // 66: pontoon.meta.v1.Command.set_quota:type_name -> pontoon.meta.v1.SetQuota
+	83,  // 67: pontoon.meta.v1.Command.set_pin:type_name -> pontoon.meta.v1.SetPin
+	84,  // 68: pontoon.meta.v1.Command.note_account:type_name -> pontoon.meta.v1.NoteAccount
+	85,  // 69: pontoon.meta.v1.Command.forget_account:type_name -> pontoon.meta.v1.ForgetAccount
+	86,  // 70: pontoon.meta.v1.Command.trade_token:type_name -> pontoon.meta.v1.TradeToken
+	87,  // 71: pontoon.meta.v1.Command.swap_failed_binds:type_name -> pontoon.meta.v1.SwapFailedBinds
+	88,  // 72: pontoon.meta.v1.Command.open_session:type_name -> pontoon.meta.v1.OpenSession
+	89,  // 73: pontoon.meta.v1.Command.end_session:type_name -> pontoon.meta.v1.EndSession
+	90,  // 74: pontoon.meta.v1.Command.create_user:type_name -> pontoon.meta.v1.CreateUser
+	91,  // 75: pontoon.meta.v1.Command.import_users:type_name -> pontoon.meta.v1.ImportUsers
+	92,  // 76: pontoon.meta.v1.Command.update_user:type_name -> pontoon.meta.v1.UpdateUser
+	93,  // 77: pontoon.meta.v1.Command.delete_user:type_name -> pontoon.meta.v1.DeleteUser
+	94,  // 78: pontoon.meta.v1.Command.redeem_link:type_name -> pontoon.meta.v1.RedeemLink
+	95,  // 79: pontoon.meta.v1.Command.change_credentials:type_name -> pontoon.meta.v1.ChangeCredentials
+	96,  // 80: pontoon.meta.v1.Command.use_code:type_name -> pontoon.meta.v1.UseCode
+	97,  // 81: pontoon.meta.v1.Command.reseal_users:type_name -> pontoon.meta.v1.ResealUsers
+	98,  // 82: pontoon.meta.v1.Command.import_credentials:type_name -> pontoon.meta.v1.ImportCredentials
+	99,  // 83: pontoon.meta.v1.Command.create_project:type_name -> pontoon.meta.v1.CreateProject
+	100, // 84: pontoon.meta.v1.Command.create_personal_project:type_name -> pontoon.meta.v1.CreatePersonalProject
+	101, // 85: pontoon.meta.v1.Command.update_project:type_name -> pontoon.meta.v1.UpdateProject
+	102, // 86: pontoon.meta.v1.Command.delete_project:type_name -> pontoon.meta.v1.DeleteProject
+	103, // 87: pontoon.meta.v1.Command.set_project_member:type_name -> pontoon.meta.v1.SetProjectMember
+	104, // 88: pontoon.meta.v1.Command.set_project_robot:type_name -> pontoon.meta.v1.SetProjectRobot
+	105, // 89: pontoon.meta.v1.Command.set_project_protection:type_name -> pontoon.meta.v1.SetProjectProtection
+	106, // 90: pontoon.meta.v1.Command.set_replica:type_name -> pontoon.meta.v1.SetReplica
+	107, // 91: pontoon.meta.v1.Command.note_replica:type_name -> pontoon.meta.v1.NoteReplica
+	108, // 92: pontoon.meta.v1.Command.approve_replica_deletions:type_name -> pontoon.meta.v1.ApproveReplicaDeletions
+	109, // 93: pontoon.meta.v1.Command.swap_stores:type_name -> pontoon.meta.v1.SwapStores
+	110, // 94: pontoon.meta.v1.Command.request_scrub:type_name -> pontoon.meta.v1.RequestScrub
+	111, // 95: pontoon.meta.v1.Command.note_scrub:type_name -> pontoon.meta.v1.NoteScrub
+	112, // 96: pontoon.meta.v1.Command.record_anomalies:type_name -> pontoon.meta.v1.RecordAnomalies
+	113, // 97: pontoon.meta.v1.Command.set_freeze:type_name -> pontoon.meta.v1.SetFreeze
+	114, // 98: pontoon.meta.v1.Command.promote_content:type_name -> pontoon.meta.v1.PromoteContent
+	115, // 99: pontoon.meta.v1.Command.create_webhook:type_name -> pontoon.meta.v1.CreateWebhook
+	116, // 100: pontoon.meta.v1.Command.remove_webhook:type_name -> pontoon.meta.v1.RemoveWebhook
+	117, // 101: pontoon.meta.v1.Command.resend_notices:type_name -> pontoon.meta.v1.ResendNotices
+	118, // 102: pontoon.meta.v1.Command.resume_webhooks:type_name -> pontoon.meta.v1.ResumeWebhooks
+	119, // 103: pontoon.meta.v1.Command.advance_webhooks:type_name -> pontoon.meta.v1.AdvanceWebhooks
+	120, // 104: pontoon.meta.v1.Command.update_webhook:type_name -> pontoon.meta.v1.UpdateWebhook
+	121, // 105: pontoon.meta.v1.Command.put_acme:type_name -> pontoon.meta.v1.PutAcme
+	122, // 106: pontoon.meta.v1.Command.renew_certificate:type_name -> pontoon.meta.v1.RenewCertificate
+	123, // 107: pontoon.meta.v1.Command.adopt_store:type_name -> pontoon.meta.v1.AdoptStore
+	124, // 108: pontoon.meta.v1.Command.note_verified:type_name -> pontoon.meta.v1.NoteVerified
+	125, // 109: pontoon.meta.v1.Command.decide_store:type_name -> pontoon.meta.v1.DecideStore
+	126, // 110: pontoon.meta.v1.Command.open_copies:type_name -> pontoon.meta.v1.OpenCopies
+	127, // 111: pontoon.meta.v1.Command.commit_copies:type_name -> pontoon.meta.v1.CommitCopies
+	128, // 112: pontoon.meta.v1.Command.put_remote:type_name -> pontoon.meta.v1.PutRemote
+	129, // 113: pontoon.meta.v1.Command.remove_remote:type_name -> pontoon.meta.v1.RemoveRemote
+	130, // 114: pontoon.meta.v1.Command.reseal_remote:type_name -> pontoon.meta.v1.ResealRemote
+	131, // 115: pontoon.meta.v1.Command.adopt_content:type_name -> pontoon.meta.v1.AdoptContent
+	132, // 116: pontoon.meta.v1.Command.regain_blobs:type_name -> pontoon.meta.v1.RegainBlobs
+	133, // 117: pontoon.meta.v1.Command.set_proxy:type_name -> pontoon.meta.v1.SetProxy
+	134, // 118: pontoon.meta.v1.Command.remove_proxy:type_name -> pontoon.meta.v1.RemoveProxy
+	135, // 119: pontoon.meta.v1.Command.follow_tag:type_name -> pontoon.meta.v1.FollowTag
+	136, // 120: pontoon.meta.v1.Command.evict_image:type_name -> pontoon.meta.v1.EvictImage
+	137, // 121: pontoon.meta.v1.Command.admit_image:type_name -> pontoon.meta.v1.AdmitImage
+	138, // 122: pontoon.meta.v1.Command.release_image:type_name -> pontoon.meta.v1.ReleaseImage
+	139, // 123: pontoon.meta.v1.Command.note_upstream_tag:type_name -> pontoon.meta.v1.NoteUpstreamTag
+	140, // 124: pontoon.meta.v1.Command.create_mirror:type_name -> pontoon.meta.v1.CreateMirror
+	141, // 125: pontoon.meta.v1.Command.remove_mirror:type_name -> pontoon.meta.v1.RemoveMirror
+	142, // 126: pontoon.meta.v1.Command.steer_mirror:type_name -> pontoon.meta.v1.SteerMirror
+	143, // 127: pontoon.meta.v1.Command.advance_mirror:type_name -> pontoon.meta.v1.AdvanceMirror
+	144, // 128: pontoon.meta.v1.Command.save_mirror_upload:type_name -> pontoon.meta.v1.SaveMirrorUpload
+	145, // 129: pontoon.meta.v1.Command.update_mirror:type_name -> pontoon.meta.v1.UpdateMirror
+	146, // 130: pontoon.meta.v1.Command.set_verdict_policy:type_name -> pontoon.meta.v1.SetVerdictPolicy
+	147, // 131: pontoon.meta.v1.Command.put_verdict:type_name -> pontoon.meta.v1.PutVerdict
+	148, // 132: pontoon.meta.v1.Command.want_examinations:type_name -> pontoon.meta.v1.WantExaminations
+	149, // 133: pontoon.meta.v1.Command.set_revocation:type_name -> pontoon.meta.v1.SetRevocation
+	150, // 134: pontoon.meta.v1.Command.set_scanners:type_name -> pontoon.meta.v1.SetScanners
+	151, // 135: pontoon.meta.v1.Command.put_report:type_name -> pontoon.meta.v1.PutReport
+	152, // 136: pontoon.meta.v1.Command.put_package_list:type_name -> pontoon.meta.v1.PutPackageList
+	153, // 137: pontoon.meta.v1.Command.put_advisories:type_name -> pontoon.meta.v1.PutAdvisories
+	154, // 138: pontoon.meta.v1.Command.set_exemption:type_name -> pontoon.meta.v1.SetExemption
+	155, // 139: pontoon.meta.v1.Command.set_project_policy:type_name -> pontoon.meta.v1.SetProjectPolicy
+	156, // 140: pontoon.meta.v1.Command.put_ticket:type_name -> pontoon.meta.v1.PutTicket
+	157, // 141: pontoon.meta.v1.Command.request_scan:type_name -> pontoon.meta.v1.RequestScan
+	158, // 142: pontoon.meta.v1.Command.finish_scan:type_name -> pontoon.meta.v1.FinishScan
+	159, // 143: pontoon.meta.v1.Command.set_description:type_name -> pontoon.meta.v1.SetDescription
+	160, // 144: pontoon.meta.v1.Command.measure_day:type_name -> pontoon.meta.v1.MeasureDay
+	161, // 145: pontoon.meta.v1.Command.hand_over:type_name -> pontoon.meta.v1.HandOver
+	162, // 146: pontoon.meta.v1.Command.remove_roles:type_name -> pontoon.meta.v1.RemoveRoles
+	163, // 147: pontoon.meta.v1.Command.record_upstream:type_name -> pontoon.meta.v1.RecordUpstream
+	2,   // 148: pontoon.meta.v1.Command.change_objects:type_name -> pontoon.meta.v1.ChangeObjects
+	164, // 149: pontoon.meta.v1.Command.save_layer_checkpoint:type_name -> pontoon.meta.v1.SaveLayerCheckpoint
+	3,   // 150: pontoon.meta.v1.ChangeObjects.steps:type_name -> pontoon.meta.v1.ObjectStep
+	165, // 151: pontoon.meta.v1.ObjectStep.claims:type_name -> pontoon.meta.v1.ObjectClaim
+	1,   // 152: pontoon.meta.v1.ObjectStep.commands:type_name -> pontoon.meta.v1.Command
+	5,   // 153: pontoon.meta.v1.Envelope.actor:type_name -> pontoon.meta.v1.Actor
+	7,   // 154: pontoon.meta.v1.Envelope.origin:type_name -> pontoon.meta.v1.Origin
+	166, // 155: pontoon.meta.v1.Envelope.provenance:type_name -> pontoon.meta.v1.Provenance
+	167, // 156: pontoon.meta.v1.Envelope.push_time:type_name -> pontoon.meta.v1.PushTime
+	6,   // 157: pontoon.meta.v1.Actor.grants:type_name -> pontoon.meta.v1.Grant
+	168, // 158: pontoon.meta.v1.Result.refusal:type_name -> pontoon.meta.v1.Refusal
+	9,   // 159: pontoon.meta.v1.Result.upload:type_name -> pontoon.meta.v1.UploadResult
+	10,  // 160: pontoon.meta.v1.Result.blob:type_name -> pontoon.meta.v1.BlobResult
+	11,  // 161: pontoon.meta.v1.Result.manifest:type_name -> pontoon.meta.v1.ManifestResult
+	12,  // 162: pontoon.meta.v1.Result.lock:type_name -> pontoon.meta.v1.LockResult
+	13,  // 163: pontoon.meta.v1.Result.count:type_name -> pontoon.meta.v1.CountResult
+	169, // 164: pontoon.meta.v1.InitCluster.policy:type_name -> pontoon.meta.v1.Policy
+	90,  // 165: pontoon.meta.v1.InitCluster.user:type_name -> pontoon.meta.v1.CreateUser
+	170, // 166: pontoon.meta.v1.OpenTerm.settings:type_name -> pontoon.meta.v1.Settings
+	171, // 167: pontoon.meta.v1.PutNode.node:type_name -> pontoon.meta.v1.Node
+	172, // 168: pontoon.meta.v1.SaveUpload.parts:type_name -> pontoon.meta.v1.Part
+	173, // 169: pontoon.meta.v1.SaveUpload.pieces:type_name -> pontoon.meta.v1.Piece
+	25,  // 170: pontoon.meta.v1.SaveUpload.open:type_name -> pontoon.meta.v1.DeferredOpen
+	174, // 171: pontoon.meta.v1.SaveUpload.second:type_name -> pontoon.meta.v1.Upload
+	173, // 172: pontoon.meta.v1.CommitUpload.superseded:type_name -> pontoon.meta.v1.Piece
+	25,  // 173: pontoon.meta.v1.CommitUpload.open:type_name -> pontoon.meta.v1.DeferredOpen
+	24,  // 174: pontoon.meta.v1.PutManifest.upload:type_name -> pontoon.meta.v1.CommitUpload
+	175, // 175: pontoon.meta.v1.PutManifest.annotations:type_name -> pontoon.meta.v1.Annotation
+	33,  // 176: pontoon.meta.v1.PutManifest.condition:type_name -> pontoon.meta.v1.TagCondition
+	176, // 177: pontoon.meta.v1.PutManifest.nature:type_name -> pontoon.meta.v1.ManifestNature
+	33,  // 178: pontoon.meta.v1.DeleteTag.condition:type_name -> pontoon.meta.v1.TagCondition
+	177, // 179: pontoon.meta.v1.DeleteRepository.seen:type_name -> pontoon.meta.v1.Repository
+	38,  // 180: pontoon.meta.v1.AddPulls.pulls:type_name -> pontoon.meta.v1.PullCount
+	178, // 181: pontoon.meta.v1.BeginCycle.trigger:type_name -> pontoon.meta.v1.CycleTrigger
+	179, // 182: pontoon.meta.v1.AdvanceCycle.phase:type_name -> pontoon.meta.v1.CyclePhase
+	180, // 183: pontoon.meta.v1.AdvanceCycle.count:type_name -> pontoon.meta.v1.CycleCount
+	181, // 184: pontoon.meta.v1.AdvanceCycle.kept:type_name -> pontoon.meta.v1.CycleKept
+	182, // 185: pontoon.meta.v1.AdvanceCycle.outcome:type_name -> pontoon.meta.v1.CycleOutcome
+	55,  // 186: pontoon.meta.v1.LinkManifests.manifests:type_name -> pontoon.meta.v1.OptionalBlobs
+	187, // [187:187] is the sub-list for method output_type
+	187, // [187:187] is the sub-list for method input_type
+	187, // [187:187] is the sub-list for extension type_name
+	187, // [187:187] is the sub-list for extension extendee
+	0,   // [0:187] is the sub-list for field type_name
 }
 
 func init() { file_pontoon_meta_v1_command_proto_init() }
@@ -7471,6 +7501,7 @@ func file_pontoon_meta_v1_command_proto_init() {
 	file_pontoon_meta_v1_scan_request_proto_init()
 	file_pontoon_meta_v1_scanner_proto_init()
 	file_pontoon_meta_v1_scrub_proto_init()
+	file_pontoon_meta_v1_seal_proto_init()
 	file_pontoon_meta_v1_session_proto_init()
 	file_pontoon_meta_v1_state_proto_init()
 	file_pontoon_meta_v1_ticket_proto_init()
@@ -7493,6 +7524,7 @@ func file_pontoon_meta_v1_command_proto_init() {
 		(*Command_RemoveAlias)(nil),
 		(*Command_ChangeRegionStore)(nil),
 		(*Command_NoteRegionCopies)(nil),
+		(*Command_SealBatch)(nil),
 		(*Command_OpenUpload)(nil),
 		(*Command_TakeUpload)(nil),
 		(*Command_SaveUpload)(nil),

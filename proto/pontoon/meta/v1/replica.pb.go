@@ -98,8 +98,11 @@ type Replica struct {
 	ComparedThrough string `protobuf:"bytes,4,opt,name=compared_through,json=comparedThrough,proto3" json:"compared_through,omitempty"`
 	// An operator has approved the deletion of the layers that became unneeded up to this log index.
 	ApprovedThrough uint64 `protobuf:"varint,5,opt,name=approved_through,json=approvedThrough,proto3" json:"approved_through,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// The leftovers that the last comparison and the last sweep kept. Since version 12.
+	LeftoverObjects    *Leftovers `protobuf:"bytes,6,opt,name=leftover_objects,json=leftoverObjects,proto3" json:"leftover_objects,omitempty"`
+	LeftoverMultiparts *Leftovers `protobuf:"bytes,7,opt,name=leftover_multiparts,json=leftoverMultiparts,proto3" json:"leftover_multiparts,omitempty"`
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *Replica) Reset() {
@@ -165,6 +168,20 @@ func (x *Replica) GetApprovedThrough() uint64 {
 		return x.ApprovedThrough
 	}
 	return 0
+}
+
+func (x *Replica) GetLeftoverObjects() *Leftovers {
+	if x != nil {
+		return x.LeftoverObjects
+	}
+	return nil
+}
+
+func (x *Replica) GetLeftoverMultiparts() *Leftovers {
+	if x != nil {
+		return x.LeftoverMultiparts
+	}
+	return nil
 }
 
 // ReplicaCopy is a layer that must be copied to the replica.
@@ -370,9 +387,12 @@ type NoteReplica struct {
 	// If not empty, the new value of Replica.compared_through.
 	ComparedThrough string `protobuf:"bytes,6,opt,name=compared_through,json=comparedThrough,proto3" json:"compared_through,omitempty"`
 	// The comparison has ended.
-	Compared      bool `protobuf:"varint,7,opt,name=compared,proto3" json:"compared,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Compared bool `protobuf:"varint,7,opt,name=compared,proto3" json:"compared,omitempty"`
+	// If present, the new values of these fields of Replica. The first is sent with compared, and the second alone.
+	LeftoverObjects    *Leftovers `protobuf:"bytes,8,opt,name=leftover_objects,json=leftoverObjects,proto3" json:"leftover_objects,omitempty"`
+	LeftoverMultiparts *Leftovers `protobuf:"bytes,9,opt,name=leftover_multiparts,json=leftoverMultiparts,proto3" json:"leftover_multiparts,omitempty"`
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *NoteReplica) Reset() {
@@ -452,6 +472,20 @@ func (x *NoteReplica) GetCompared() bool {
 		return x.Compared
 	}
 	return false
+}
+
+func (x *NoteReplica) GetLeftoverObjects() *Leftovers {
+	if x != nil {
+		return x.LeftoverObjects
+	}
+	return nil
+}
+
+func (x *NoteReplica) GetLeftoverMultiparts() *Leftovers {
+	if x != nil {
+		return x.LeftoverMultiparts
+	}
+	return nil
 }
 
 // ApproveReplicaDeletions allows an unusually large deletion from the replica.
@@ -642,17 +676,72 @@ func (x *SwapStores) GetReplica() string {
 	return ""
 }
 
+// Leftovers counts data that the metadata does not record, and that another copy of the cluster may need.
+type Leftovers struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Keys          int64                  `protobuf:"varint,1,opt,name=keys,proto3" json:"keys,omitempty"`
+	Bytes         int64                  `protobuf:"varint,2,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Leftovers) Reset() {
+	*x = Leftovers{}
+	mi := &file_pontoon_meta_v1_replica_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Leftovers) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Leftovers) ProtoMessage() {}
+
+func (x *Leftovers) ProtoReflect() protoreflect.Message {
+	mi := &file_pontoon_meta_v1_replica_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Leftovers.ProtoReflect.Descriptor instead.
+func (*Leftovers) Descriptor() ([]byte, []int) {
+	return file_pontoon_meta_v1_replica_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *Leftovers) GetKeys() int64 {
+	if x != nil {
+		return x.Keys
+	}
+	return 0
+}
+
+func (x *Leftovers) GetBytes() int64 {
+	if x != nil {
+		return x.Bytes
+	}
+	return 0
+}
+
 var File_pontoon_meta_v1_replica_proto protoreflect.FileDescriptor
 
 const file_pontoon_meta_v1_replica_proto_rawDesc = "" +
 	"\n" +
-	"\x1dpontoon/meta/v1/replica.proto\x12\x0fpontoon.meta.v1\x1a\x1bpontoon/meta/v1/state.proto\"\xd5\x01\n" +
+	"\x1dpontoon/meta/v1/replica.proto\x12\x0fpontoon.meta.v1\x1a\x1bpontoon/meta/v1/state.proto\"\xe9\x02\n" +
 	"\aReplica\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x120\n" +
 	"\astarted\x18\x02 \x01(\v2\x16.pontoon.meta.v1.StampR\astarted\x122\n" +
 	"\bcompared\x18\x03 \x01(\v2\x16.pontoon.meta.v1.StampR\bcompared\x12)\n" +
 	"\x10compared_through\x18\x04 \x01(\tR\x0fcomparedThrough\x12)\n" +
-	"\x10approved_through\x18\x05 \x01(\x04R\x0fapprovedThrough\"\x80\x01\n" +
+	"\x10approved_through\x18\x05 \x01(\x04R\x0fapprovedThrough\x12E\n" +
+	"\x10leftover_objects\x18\x06 \x01(\v2\x1a.pontoon.meta.v1.LeftoversR\x0fleftoverObjects\x12K\n" +
+	"\x13leftover_multiparts\x18\a \x01(\v2\x1a.pontoon.meta.v1.LeftoversR\x12leftoverMultiparts\"\x80\x01\n" +
 	"\vReplicaCopy\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12\x14\n" +
 	"\x05store\x18\x02 \x01(\tR\x05store\x12\x10\n" +
@@ -665,7 +754,7 @@ const file_pontoon_meta_v1_replica_proto_rawDesc = "" +
 	"\x05index\x18\x03 \x01(\x04R\x05index\"\x1c\n" +
 	"\n" +
 	"SetReplica\x12\x0e\n" +
-	"\x02id\x18\x01 \x01(\tR\x02id\"\xa8\x02\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\"\xbc\x03\n" +
 	"\vNoteReplica\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x124\n" +
 	"\x06copied\x18\x02 \x03(\v2\x1c.pontoon.meta.v1.ReplicaCopyR\x06copied\x126\n" +
@@ -673,7 +762,9 @@ const file_pontoon_meta_v1_replica_proto_rawDesc = "" +
 	"\aunknown\x18\x04 \x03(\v2 .pontoon.meta.v1.ReplicaDeletionR\aunknown\x12\x18\n" +
 	"\adeleted\x18\x05 \x03(\tR\adeleted\x12)\n" +
 	"\x10compared_through\x18\x06 \x01(\tR\x0fcomparedThrough\x12\x1a\n" +
-	"\bcompared\x18\a \x01(\bR\bcompared\"3\n" +
+	"\bcompared\x18\a \x01(\bR\bcompared\x12E\n" +
+	"\x10leftover_objects\x18\b \x01(\v2\x1a.pontoon.meta.v1.LeftoversR\x0fleftoverObjects\x12K\n" +
+	"\x13leftover_multiparts\x18\t \x01(\v2\x1a.pontoon.meta.v1.LeftoversR\x12leftoverMultiparts\"3\n" +
 	"\x17ApproveReplicaDeletions\x12\x18\n" +
 	"\athrough\x18\x01 \x01(\x04R\athrough\"\xaf\x01\n" +
 	"\n" +
@@ -687,7 +778,10 @@ const file_pontoon_meta_v1_replica_proto_rawDesc = "" +
 	"SwapStores\x12-\n" +
 	"\x04step\x18\x01 \x01(\x0e2\x19.pontoon.meta.v1.SwapStepR\x04step\x12\x18\n" +
 	"\aprimary\x18\x02 \x01(\tR\aprimary\x12\x18\n" +
-	"\areplica\x18\x03 \x01(\tR\areplica*\x95\x01\n" +
+	"\areplica\x18\x03 \x01(\tR\areplica\"5\n" +
+	"\tLeftovers\x12\x12\n" +
+	"\x04keys\x18\x01 \x01(\x03R\x04keys\x12\x14\n" +
+	"\x05bytes\x18\x02 \x01(\x03R\x05bytes*\x95\x01\n" +
 	"\bSwapStep\x12\x19\n" +
 	"\x15SWAP_STEP_UNSPECIFIED\x10\x00\x12\x15\n" +
 	"\x11SWAP_STEP_REQUEST\x10\x01\x12\x14\n" +
@@ -709,7 +803,7 @@ func file_pontoon_meta_v1_replica_proto_rawDescGZIP() []byte {
 }
 
 var file_pontoon_meta_v1_replica_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_pontoon_meta_v1_replica_proto_msgTypes = make([]protoimpl.MessageInfo, 8)
+var file_pontoon_meta_v1_replica_proto_msgTypes = make([]protoimpl.MessageInfo, 9)
 var file_pontoon_meta_v1_replica_proto_goTypes = []any{
 	(SwapStep)(0),                   // 0: pontoon.meta.v1.SwapStep
 	(*Replica)(nil),                 // 1: pontoon.meta.v1.Replica
@@ -720,21 +814,26 @@ var file_pontoon_meta_v1_replica_proto_goTypes = []any{
 	(*ApproveReplicaDeletions)(nil), // 6: pontoon.meta.v1.ApproveReplicaDeletions
 	(*StoreRoles)(nil),              // 7: pontoon.meta.v1.StoreRoles
 	(*SwapStores)(nil),              // 8: pontoon.meta.v1.SwapStores
-	(*Stamp)(nil),                   // 9: pontoon.meta.v1.Stamp
+	(*Leftovers)(nil),               // 9: pontoon.meta.v1.Leftovers
+	(*Stamp)(nil),                   // 10: pontoon.meta.v1.Stamp
 }
 var file_pontoon_meta_v1_replica_proto_depIdxs = []int32{
-	9, // 0: pontoon.meta.v1.Replica.started:type_name -> pontoon.meta.v1.Stamp
-	9, // 1: pontoon.meta.v1.Replica.compared:type_name -> pontoon.meta.v1.Stamp
-	2, // 2: pontoon.meta.v1.NoteReplica.copied:type_name -> pontoon.meta.v1.ReplicaCopy
-	2, // 3: pontoon.meta.v1.NoteReplica.missing:type_name -> pontoon.meta.v1.ReplicaCopy
-	3, // 4: pontoon.meta.v1.NoteReplica.unknown:type_name -> pontoon.meta.v1.ReplicaDeletion
-	8, // 5: pontoon.meta.v1.StoreRoles.requested:type_name -> pontoon.meta.v1.SwapStores
-	0, // 6: pontoon.meta.v1.SwapStores.step:type_name -> pontoon.meta.v1.SwapStep
-	7, // [7:7] is the sub-list for method output_type
-	7, // [7:7] is the sub-list for method input_type
-	7, // [7:7] is the sub-list for extension type_name
-	7, // [7:7] is the sub-list for extension extendee
-	0, // [0:7] is the sub-list for field type_name
+	10, // 0: pontoon.meta.v1.Replica.started:type_name -> pontoon.meta.v1.Stamp
+	10, // 1: pontoon.meta.v1.Replica.compared:type_name -> pontoon.meta.v1.Stamp
+	9,  // 2: pontoon.meta.v1.Replica.leftover_objects:type_name -> pontoon.meta.v1.Leftovers
+	9,  // 3: pontoon.meta.v1.Replica.leftover_multiparts:type_name -> pontoon.meta.v1.Leftovers
+	2,  // 4: pontoon.meta.v1.NoteReplica.copied:type_name -> pontoon.meta.v1.ReplicaCopy
+	2,  // 5: pontoon.meta.v1.NoteReplica.missing:type_name -> pontoon.meta.v1.ReplicaCopy
+	3,  // 6: pontoon.meta.v1.NoteReplica.unknown:type_name -> pontoon.meta.v1.ReplicaDeletion
+	9,  // 7: pontoon.meta.v1.NoteReplica.leftover_objects:type_name -> pontoon.meta.v1.Leftovers
+	9,  // 8: pontoon.meta.v1.NoteReplica.leftover_multiparts:type_name -> pontoon.meta.v1.Leftovers
+	8,  // 9: pontoon.meta.v1.StoreRoles.requested:type_name -> pontoon.meta.v1.SwapStores
+	0,  // 10: pontoon.meta.v1.SwapStores.step:type_name -> pontoon.meta.v1.SwapStep
+	11, // [11:11] is the sub-list for method output_type
+	11, // [11:11] is the sub-list for method input_type
+	11, // [11:11] is the sub-list for extension type_name
+	11, // [11:11] is the sub-list for extension extendee
+	0,  // [0:11] is the sub-list for field type_name
 }
 
 func init() { file_pontoon_meta_v1_replica_proto_init() }
@@ -749,7 +848,7 @@ func file_pontoon_meta_v1_replica_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pontoon_meta_v1_replica_proto_rawDesc), len(file_pontoon_meta_v1_replica_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   8,
+			NumMessages:   9,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -4433,9 +4433,11 @@ type Collection struct {
 	// Absent until the migration has started. Since version 4.
 	Linking *Linking `protobuf:"bytes,5,opt,name=linking,proto3" json:"linking,omitempty"`
 	// The log index at which the last cycle ended. Since version 10.
-	LastEnded     uint64 `protobuf:"varint,6,opt,name=last_ended,json=lastEnded,proto3" json:"last_ended,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	LastEnded uint64 `protobuf:"varint,6,opt,name=last_ended,json=lastEnded,proto3" json:"last_ended,omitempty"`
+	// When an operator last released the leftovers for deletion. Since version 12.
+	LeftoversReleased *Stamp `protobuf:"bytes,7,opt,name=leftovers_released,json=leftoversReleased,proto3" json:"leftovers_released,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *Collection) Reset() {
@@ -4508,6 +4510,13 @@ func (x *Collection) GetLastEnded() uint64 {
 		return x.LastEnded
 	}
 	return 0
+}
+
+func (x *Collection) GetLeftoversReleased() *Stamp {
+	if x != nil {
+		return x.LeftoversReleased
+	}
+	return nil
 }
 
 // Linking is the progress of the migration that links manifests from before version 4 to their optional blobs, in digest
@@ -4801,7 +4810,10 @@ type CycleCount struct {
 	OrphanBytes       int64 `protobuf:"varint,8,opt,name=orphan_bytes,json=orphanBytes,proto3" json:"orphan_bytes,omitempty"`
 	AbortedMultiparts int64 `protobuf:"varint,9,opt,name=aborted_multiparts,json=abortedMultiparts,proto3" json:"aborted_multiparts,omitempty"`
 	// The number of keys and multipart uploads that the store failed to delete.
-	Failed        int64 `protobuf:"varint,10,opt,name=failed,proto3" json:"failed,omitempty"`
+	Failed int64 `protobuf:"varint,10,opt,name=failed,proto3" json:"failed,omitempty"`
+	// The orphaned objects and multipart uploads that were kept because another copy of the cluster may need them.
+	LeftoverKeys  int64 `protobuf:"varint,11,opt,name=leftover_keys,json=leftoverKeys,proto3" json:"leftover_keys,omitempty"`
+	LeftoverBytes int64 `protobuf:"varint,12,opt,name=leftover_bytes,json=leftoverBytes,proto3" json:"leftover_bytes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4902,6 +4914,20 @@ func (x *CycleCount) GetAbortedMultiparts() int64 {
 func (x *CycleCount) GetFailed() int64 {
 	if x != nil {
 		return x.Failed
+	}
+	return 0
+}
+
+func (x *CycleCount) GetLeftoverKeys() int64 {
+	if x != nil {
+		return x.LeftoverKeys
+	}
+	return 0
+}
+
+func (x *CycleCount) GetLeftoverBytes() int64 {
+	if x != nil {
+		return x.LeftoverBytes
 	}
 	return 0
 }
@@ -5505,7 +5531,7 @@ const file_pontoon_meta_v1_state_proto_rawDesc = "" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12\x18\n" +
 	"\acommand\x18\x02 \x01(\tR\acommand\x12\x18\n" +
 	"\amessage\x18\x03 \x01(\tR\amessage\x12)\n" +
-	"\x04kind\x18\x04 \x01(\x0e2\x15.pontoon.meta.v1.KindR\x04kind\"\x80\x02\n" +
+	"\x04kind\x18\x04 \x01(\x0e2\x15.pontoon.meta.v1.KindR\x04kind\"\xc7\x02\n" +
 	"\n" +
 	"Collection\x12;\n" +
 	"\trequested\x18\x01 \x01(\v2\x1d.pontoon.meta.v1.CycleRequestR\trequested\x120\n" +
@@ -5514,7 +5540,8 @@ const file_pontoon_meta_v1_state_proto_rawDesc = "" +
 	"\tforgotten\x18\x04 \x03(\tR\tforgotten\x122\n" +
 	"\alinking\x18\x05 \x01(\v2\x18.pontoon.meta.v1.LinkingR\alinking\x12\x1d\n" +
 	"\n" +
-	"last_ended\x18\x06 \x01(\x04R\tlastEnded\"\x7f\n" +
+	"last_ended\x18\x06 \x01(\x04R\tlastEnded\x12E\n" +
+	"\x12leftovers_released\x18\a \x01(\v2\x16.pontoon.meta.v1.StampR\x11leftoversReleased\"\x7f\n" +
 	"\aLinking\x12\x14\n" +
 	"\x05after\x18\x01 \x01(\fR\x05after\x12\x18\n" +
 	"\avisited\x18\x02 \x01(\x03R\avisited\x12\x16\n" +
@@ -5538,7 +5565,7 @@ const file_pontoon_meta_v1_state_proto_rawDesc = "" +
 	" \x01(\x0e2\x1d.pontoon.meta.v1.CycleOutcomeR\aoutcome\x12,\n" +
 	"\x05ended\x18\v \x01(\v2\x16.pontoon.meta.v1.StampR\x05ended\x127\n" +
 	"\arequest\x18\f \x01(\v2\x1d.pontoon.meta.v1.CycleRequestR\arequest\x12\x1a\n" +
-	"\brevision\x18\r \x01(\x04R\brevision\"\xf8\x02\n" +
+	"\brevision\x18\r \x01(\x04R\brevision\"\xc4\x03\n" +
 	"\n" +
 	"CycleCount\x12\x16\n" +
 	"\x06marked\x18\x01 \x01(\x03R\x06marked\x12-\n" +
@@ -5552,7 +5579,9 @@ const file_pontoon_meta_v1_state_proto_rawDesc = "" +
 	"\forphan_bytes\x18\b \x01(\x03R\vorphanBytes\x12-\n" +
 	"\x12aborted_multiparts\x18\t \x01(\x03R\x11abortedMultiparts\x12\x16\n" +
 	"\x06failed\x18\n" +
-	" \x01(\x03R\x06failed\"\xa9\x01\n" +
+	" \x01(\x03R\x06failed\x12#\n" +
+	"\rleftover_keys\x18\v \x01(\x03R\fleftoverKeys\x12%\n" +
+	"\x0eleftover_bytes\x18\f \x01(\x03R\rleftoverBytes\"\xa9\x01\n" +
 	"\tCycleKept\x12\x12\n" +
 	"\x04keys\x18\x01 \x01(\x03R\x04keys\x12\x14\n" +
 	"\x05bytes\x18\x02 \x01(\x03R\x05bytes\x12\x1d\n" +
@@ -5854,26 +5883,27 @@ var file_pontoon_meta_v1_state_proto_depIdxs = []int32{
 	54, // 36: pontoon.meta.v1.Collection.requested:type_name -> pontoon.meta.v1.CycleRequest
 	55, // 37: pontoon.meta.v1.Collection.running:type_name -> pontoon.meta.v1.Cycle
 	53, // 38: pontoon.meta.v1.Collection.linking:type_name -> pontoon.meta.v1.Linking
-	9,  // 39: pontoon.meta.v1.Linking.ended:type_name -> pontoon.meta.v1.Stamp
-	9,  // 40: pontoon.meta.v1.CycleRequest.first:type_name -> pontoon.meta.v1.Stamp
-	9,  // 41: pontoon.meta.v1.CycleRequest.last:type_name -> pontoon.meta.v1.Stamp
-	9,  // 42: pontoon.meta.v1.Cycle.begun:type_name -> pontoon.meta.v1.Stamp
-	5,  // 43: pontoon.meta.v1.Cycle.trigger:type_name -> pontoon.meta.v1.CycleTrigger
-	6,  // 44: pontoon.meta.v1.Cycle.phase:type_name -> pontoon.meta.v1.CyclePhase
-	56, // 45: pontoon.meta.v1.Cycle.count:type_name -> pontoon.meta.v1.CycleCount
-	57, // 46: pontoon.meta.v1.Cycle.kept:type_name -> pontoon.meta.v1.CycleKept
-	7,  // 47: pontoon.meta.v1.Cycle.outcome:type_name -> pontoon.meta.v1.CycleOutcome
-	9,  // 48: pontoon.meta.v1.Cycle.ended:type_name -> pontoon.meta.v1.Stamp
-	54, // 49: pontoon.meta.v1.Cycle.request:type_name -> pontoon.meta.v1.CycleRequest
-	8,  // 50: pontoon.meta.v1.Backup.state:type_name -> pontoon.meta.v1.BackupState
-	9,  // 51: pontoon.meta.v1.Backup.opened:type_name -> pontoon.meta.v1.Stamp
-	9,  // 52: pontoon.meta.v1.Backup.completed:type_name -> pontoon.meta.v1.Stamp
-	9,  // 53: pontoon.meta.v1.Backup.retired:type_name -> pontoon.meta.v1.Stamp
-	54, // [54:54] is the sub-list for method output_type
-	54, // [54:54] is the sub-list for method input_type
-	54, // [54:54] is the sub-list for extension type_name
-	54, // [54:54] is the sub-list for extension extendee
-	0,  // [0:54] is the sub-list for field type_name
+	9,  // 39: pontoon.meta.v1.Collection.leftovers_released:type_name -> pontoon.meta.v1.Stamp
+	9,  // 40: pontoon.meta.v1.Linking.ended:type_name -> pontoon.meta.v1.Stamp
+	9,  // 41: pontoon.meta.v1.CycleRequest.first:type_name -> pontoon.meta.v1.Stamp
+	9,  // 42: pontoon.meta.v1.CycleRequest.last:type_name -> pontoon.meta.v1.Stamp
+	9,  // 43: pontoon.meta.v1.Cycle.begun:type_name -> pontoon.meta.v1.Stamp
+	5,  // 44: pontoon.meta.v1.Cycle.trigger:type_name -> pontoon.meta.v1.CycleTrigger
+	6,  // 45: pontoon.meta.v1.Cycle.phase:type_name -> pontoon.meta.v1.CyclePhase
+	56, // 46: pontoon.meta.v1.Cycle.count:type_name -> pontoon.meta.v1.CycleCount
+	57, // 47: pontoon.meta.v1.Cycle.kept:type_name -> pontoon.meta.v1.CycleKept
+	7,  // 48: pontoon.meta.v1.Cycle.outcome:type_name -> pontoon.meta.v1.CycleOutcome
+	9,  // 49: pontoon.meta.v1.Cycle.ended:type_name -> pontoon.meta.v1.Stamp
+	54, // 50: pontoon.meta.v1.Cycle.request:type_name -> pontoon.meta.v1.CycleRequest
+	8,  // 51: pontoon.meta.v1.Backup.state:type_name -> pontoon.meta.v1.BackupState
+	9,  // 52: pontoon.meta.v1.Backup.opened:type_name -> pontoon.meta.v1.Stamp
+	9,  // 53: pontoon.meta.v1.Backup.completed:type_name -> pontoon.meta.v1.Stamp
+	9,  // 54: pontoon.meta.v1.Backup.retired:type_name -> pontoon.meta.v1.Stamp
+	55, // [55:55] is the sub-list for method output_type
+	55, // [55:55] is the sub-list for method input_type
+	55, // [55:55] is the sub-list for extension type_name
+	55, // [55:55] is the sub-list for extension extendee
+	0,  // [0:55] is the sub-list for field type_name
 }
 
 func init() { file_pontoon_meta_v1_state_proto_init() }
