@@ -23,6 +23,7 @@ type upgrade struct {
 	roster *roster
 	term   *leaderTerm
 	ledger meta.Ledger
+	state  *meta.State
 }
 
 const (
@@ -110,6 +111,7 @@ func checkVersion(cluster, oldest, newest uint32) error {
 }
 
 // run is the leader job that raises the cluster's version once all members have supported a newer one for upgradeAfter.
+// It waits while checkUpgrade has a finding.
 func (u *upgrade) run(ctx context.Context, _ Leadership) error {
 	if u.cfg.ManualUpgrade {
 		return nil
@@ -128,6 +130,11 @@ func (u *upgrade) run(ctx context.Context, _ Leadership) error {
 		}
 		if time.Since(since) < u.cfg.upgradeAfter {
 			return nil
+		}
+		findings, err := checkUpgrade(u.state, u.cfg.Now())
+		if err != nil || len(findings) > 0 {
+			since = time.Now()
+			return err
 		}
 		return u.raise(ctx, current, common, job.Envelope("system:upgrade", ""))
 	})

@@ -32,7 +32,7 @@ func (n *Node) assemble() {
 // assembleLedger creates the components of the write and read paths.
 func (n *Node) assembleLedger(cfg *Config) {
 	n.upgrade = &upgrade{id: n.id, cfg: cfg, log: n.log, raft: n.raft, roster: n.roster, term: n.term,
-		ledger: n}
+		ledger: n, state: n.state}
 	n.learner = &commitLearner{applied: n.applied, logs: n.logs, host: n.host,
 		pending: make(chan transport.Commit, maxPendingCommits)}
 	n.ledger = ledger.New(ledger.Config{NodeID: n.id, BootID: n.boot, Leaders: n.leaders, Peer: n.peers.client,
@@ -115,7 +115,7 @@ func (n *Node) assembleLeader(cfg *Config) {
 		term:          n.term,
 		jobs: []Duty{
 			{Name: "voters", Run: n.voterJob.run}, {Name: "address-book", Run: book.run}, {Name: "upgrade", Run: n.upgrade.run},
-			{Name: "expiry", Run: expiry.run}, {Name: "clock", Run: clock.run},
+			{Name: "expiry", Run: expiry.run}, {Name: "clock", Run: clock.run}, {Name: "upgrade-check", Run: n.upgrade.reportFindings},
 		},
 	}
 }

@@ -145,7 +145,11 @@ func (r *Recovery) Recover(wall time.Time) error {
 	if err != nil {
 		return err
 	}
-	keep := r.KeepVersion && system.GetVersion() >= versionOfLife
+	findings, err := checkUpgrade(r.state, wall)
+	if err != nil {
+		return err
+	}
+	keep := (r.KeepVersion || len(findings) > 0) && system.GetVersion() >= versionOfLife
 	r.Finalized = system.GetVersion() < CommandVersion && !keep
 	entry, err := ledger.EncodeEntry(clock, wall.UnixNano(), r.commands(system, log.configuration, ident.Incarnation, wall)...)
 	if err != nil {

@@ -51,10 +51,10 @@ func (t accounts) retire(s SecretItem) {
 }
 
 // endedOrRotatedSecrets returns the stored robot secrets that have ended, or that a rotation has replaced.
-func (t accounts) endedOrRotatedSecrets() []SecretItem {
+func (a Access) endedOrRotatedSecrets(now int64) []SecretItem {
 	var secrets []SecretItem
 	newest := map[string]uint64{}
-	_ = t.tx.access().EachSecret("", func(s SecretItem) bool { // the error is kept in rows.err
+	_ = a.EachSecret("", func(s SecretItem) bool { // the error is kept in rows.err
 		if strings.HasPrefix(s.Subject, policy.KindRobot) {
 			secrets = append(secrets, s)
 			newest[s.Subject] = max(newest[s.Subject], s.GetCreated().GetIndex())
@@ -62,29 +62,33 @@ func (t accounts) endedOrRotatedSecrets() []SecretItem {
 		return true
 	})
 	return slices.DeleteFunc(secrets, func(s SecretItem) bool {
-		return !s.Ended(t.tx.wall) && s.GetCreated().GetIndex() == newest[s.Subject]
+		return !s.Ended(now) && s.GetCreated().GetIndex() == newest[s.Subject]
 	})
 }
 
-// retireEarlierSecrets retires the secrets that ended or were rotated before version 11. The stored events identify the revoked secrets
+// earlierSecrets returns the secrets that ended or were rotated before version 11. The stored events identify the revoked secrets
 // of deleted robots. Settings.event_count limits that scan, and only the secrets of robots are held in memory.
-func (t accounts) retireEarlierSecrets() {
-	ended := t.endedOrRotatedSecrets()
+func (a Access) earlierSecrets(now int64) []SecretItem {
+	ended := a.endedOrRotatedSecrets(now)
 	action, err := encoding.Marshal(&metav1.Event{Action: metav1.Action_ACTION_REVOKE_SECRET})
-	t.tx.fail(err)
-	t.tx.scan(prefixKey(nil, rangeEvent), nil, func(k, value []byte) bool {
+	a.r.fail(err)
+	a.r.scan(prefixKey(nil, rangeEvent), nil, func(k, value []byte) bool {
 		if !bytes.Contains(value, action) { // saves decoding nearly all events
 			return true
 		}
 		e := &metav1.Event{}
-		if t.tx.decode(k, value, e) && e.GetAction() == metav1.Action_ACTION_REVOKE_SECRET &&
+		if a.r.decode(k, value, e) && e.GetAction() == metav1.Action_ACTION_REVOKE_SECRET &&
 			strings.HasPrefix(e.GetSubject(), policy.KindRobot) {
 			revoked := &metav1.Stamp{ClusterTime: e.GetClusterTime(), WallTime: e.GetWallTime(), Actor: e.GetActor()}
 			ended = append(ended, SecretItem{e.GetSubject(), e.GetSecret(), &metav1.Secret{Revoked: revoked}})
 		}
 		return true
 	})
-	for _, s := range ended {
+	return ended
+}
+
+func (t accounts) retireEarlierSecrets() {
+	for _, s := range t.tx.access().earlierSecrets(t.tx.wall) {
 		t.retire(s)
 	}
 }

@@ -24,7 +24,7 @@ var clusterFeature = feature{
 	commands: []commandSpec{
 		command(versionOfStart, nodesOnly, withChange(cluster.initCluster), beforeInit, idempotent),
 		command(versionOfStart, nodesOnly, withChange(cluster.openTerm), beforeInit, idempotent),
-		command(versionOfStart, adminOfAll, withChange(cluster.raiseVersion)),
+		command(versionOfStart, adminOfAll, (*txn).finalizeUpgrade),
 		command(versionOfRaises, nodesOnly, withChange(cluster.raiseIncarnation)),
 	},
 	ranges: []keyRange{

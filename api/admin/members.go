@@ -2,7 +2,9 @@ package admin
 
 import (
 	"context"
+	"time"
 
+	"github.com/pontoon-registry/pontoon/meta"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
@@ -24,6 +26,7 @@ type Membership interface {
 type memberService struct {
 	members    Members
 	membership Membership
+	ledger     meta.Ledger
 }
 
 func (m *memberService) ListMembers(ctx context.Context, _ *adminv1.ListMembersRequest) (*adminv1.ListMembersResponse, error) {
@@ -59,9 +62,25 @@ func (m *memberService) TransferLeadership(
 	return &adminv1.TransferLeadershipResponse{Leader: leader}, err
 }
 
-func (m *memberService) FinalizeUpgrade(ctx context.Context, _ *adminv1.FinalizeUpgradeRequest) (*adminv1.FinalizeUpgradeResponse, error) {
+func (m *memberService) FinalizeUpgrade(
+	ctx context.Context, req *adminv1.FinalizeUpgradeRequest,
+) (*adminv1.FinalizeUpgradeResponse, error) {
+	if req.GetDryRun() {
+		return m.checkUpgrade(ctx)
+	}
 	before, version, err := m.membership.Finalize(ctx, envelope(ctx))
 	return &adminv1.FinalizeUpgradeResponse{Before: before, Version: version}, err
+}
+
+func (m *memberService) checkUpgrade(ctx context.Context) (*adminv1.FinalizeUpgradeResponse, error) {
+	out := &adminv1.FinalizeUpgradeResponse{}
+	return out, m.ledger.View(ctx, meta.Read{}, func(v *meta.View) error {
+		findings, err := v.CheckUpgrade(time.Now().UnixNano())
+		for _, f := range findings {
+			out.Warnings = append(out.Warnings, f.Message)
+		}
+		return err
+	})
 }
 
 // checkNode validates the length of a node's ID or name.

@@ -55,6 +55,14 @@ func (r *objectReader) shownOwner(ref objectRef) []string {
 	return nil
 }
 
+// clearControl removes the fields that releases below command version 11 reject, so that an export still applies after a rollback.
+func clearControl(o *adminv1.Object) {
+	o.Owner = nil
+	if robot := o.GetRobot(); robot != nil {
+		robot.OwnerMayEnable, robot.SecretExpires = nil, nil
+	}
+}
+
 // normalizeOwner validates and sorts Object.owner.
 func normalizeOwner(o *adminv1.Object) error {
 	if ref := refOf(o); len(o.GetOwner()) > 0 && !ref.isProtection() && !ref.isPolicyRobot() {

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/pontoon-registry/pontoon/meta"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
 const releasesObject = "{'name':'pay/releases','immutableTags':{'tags':['v*'],'move':['nobody']}}"
@@ -62,12 +63,7 @@ func TestTakingOverAProtectionChangesItsOwner(t *testing.T) {
 }
 
 func TestAnotherOwnerNeedsAFinalizedUpgrade(t *testing.T) {
-	f := newAccessFixture(t)
-	ledger := ledgerOfVersion(t, 10).(*meta.Solo)
-	if err := ledger.Configure(t.Context(), meta.DefaultSettings()); err != nil {
-		t.Fatal(err)
-	}
-	f.serve(func(c *Config) { c.Ledger = ledger })
+	f, _ := newVersion10Fixture(t)
 	f.want("socket", "ApplyObjects", objectsOf("", projectObject("pay"), releasesObject, expiringRobot(1, "2100")))
 	f.want("socket", "ApplyObjects", objectsOf("", with("'owner':['pay/**']", releasesObject)), "failed_precondition", "finalize")
 }
@@ -84,4 +80,37 @@ func TestTheExpiryOfARobotSecretIsApplied(t *testing.T) {
 	f.wantProblems("lead", objectsOf("", expiringRobot(2, "9999")), "0 INVALID secret_expires: expected")
 	f.want("lead", "ApplyObjects", objectsOf("", robotObject("pay/ci", robotSecret(2))))
 	f.want("lead", "ListObjects", "", "!secretExpires")
+}
+
+// newVersion10Fixture has version 10, and the project pay with the admin lead.
+func newVersion10Fixture(t *testing.T) (*accessFixture, *meta.Solo) {
+	f := newAccessFixture(t)
+	ledger := ledgerOfVersion(t, 10).(*meta.Solo)
+	if err := ledger.Configure(t.Context(), meta.DefaultSettings()); err != nil {
+		t.Fatal(err)
+	}
+	f.serve(func(c *Config) { c.Ledger = ledger })
+	f.want("socket", "ApplyObjects", objectsOf("", projectObject("pay"), memberObject("pay/user:lead", "admin")))
+	return f, ledger
+}
+
+func TestAnExportSuitsThePreviousReleaseUntilFinalization(t *testing.T) {
+	f, _ := newVersion10Fixture(t)
+	f.want("lead", "ApplyObjects", objectsOf("", releasesObject, expiringRobot(1, "2100")))
+	f.want("lead", "DisableSubject", "{'subject':'robot:pay/ci'}")
+	f.want("socket", "ListObjects", "", "pay/releases", "!'owner':['", "!'ownerMayEnable':true", "!'secretExpires':'")
+}
+
+func TestAProtectionThatWasTakenOverDoesNotDriftAfterAnUpgrade(t *testing.T) {
+	f, ledger := newVersion10Fixture(t)
+	stable := strings.Replace(stableObject, "robot:ci", "nobody", 1)
+	f.want("lead", "ApplyObjects", objectsOf("", releasesObject, stable))
+	f.want("socket", "FinalizeUpgrade", "{'dryRun':true}", "!reassigns")
+	f.want("socket", "ApplyObjects", objectsOf(takingOver, releasesObject, stable))
+	f.want("socket", "FinalizeUpgrade", "{'dryRun':true}", "reassigns", "pay/releases", "pay/stable")
+	raise := &metav1.Command_RaiseVersion{RaiseVersion: &metav1.RaiseVersion{Version: meta.NewestVersion}}
+	if _, err := ledger.Propose(t.Context(), &metav1.Command{Kind: raise}); err != nil {
+		t.Fatal(err)
+	}
+	f.want("socket", "ApplyObjects", objectsOf("", releasesObject, stable), noChanges)
 }

@@ -75,6 +75,9 @@ func (r *objectReader) show(o *adminv1.Object, rights policy.Rights) *adminv1.Ob
 	}
 	o, scope := proto.CloneOf(o), r.scope(o)
 	o.InProject, o.Owner = scope.project, r.shownOwner(refOf(o))
+	if r.view.SupportsObjectControl() != nil {
+		clearControl(o)
+	}
 	for _, secret := range secretsOf(o) {
 		secret.Value = nil
 		if !scope.changeableBy(rights) {

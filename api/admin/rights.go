@@ -36,7 +36,7 @@ func newServices(c Config) []service {
 		serve(adminv1connect.NewHistoryServiceHandler)(history),
 		serve(adminv1connect.NewJoinTokenServiceHandler)(joinTokenService{c.Ledger, c.NewJoinToken}),
 		serve(adminv1connect.NewLockServiceHandler)(&lockService{c.Ledger}),
-		serve(adminv1connect.NewMemberServiceHandler)(&memberService{c.Members, c.Membership}),
+		serve(adminv1connect.NewMemberServiceHandler)(&memberService{c.Members, c.Membership, c.Ledger}),
 		serve(adminv1connect.NewMirrorServiceHandler)(newMirrorService(c)),
 		serve(adminv1connect.NewMirrorUpdateServiceHandler)(newMirrorUpdateService(c)),
 		serve(adminv1connect.NewObjectServiceHandler)(newObjectService(c)),

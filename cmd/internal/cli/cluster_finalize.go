@@ -9,18 +9,25 @@ import (
 	"connectrpc.com/connect"
 	"github.com/spf13/cobra"
 
+	"github.com/pontoon-registry/pontoon/cmd/verb"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 )
 
 func newClusterFinalize(a *app) *cobra.Command {
-	return &cobra.Command{
+	var yes bool
+	cmd := &cobra.Command{
 		Use: "finalize", Short: "Finish an upgrade by raising the cluster's command version",
 		Long: "Raise the cluster's command version to the newest one that all members support. This enables the features of the\n" +
 			"new release. Afterwards, you cannot downgrade, and nodes of the previous release cannot join. With cluster.upgrade:\n" +
-			"auto, the leader does this one minute after the last node is upgraded.",
+			"auto, the leader does this one minute after the last node is upgraded, unless finalizing would revoke, deny or\n" +
+			"reassign something. This command lists such effects first, and asks in an interactive shell. In a script, it only\n" +
+			"warns: run `pontoon doctor` before it.",
 		Example: "  pontoon cluster finalize",
 		Args:    exactArgs(0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
+			if err := a.confirmFinalize(cmd, yes); err != nil {
+				return err
+			}
 			res, err := call(cmd.Context(), a, memberService, memberClient.FinalizeUpgrade, &adminv1.FinalizeUpgradeRequest{})
 			if err == nil && res.GetBefore() == res.GetVersion() {
 				err = a.checkFinalized(cmd.Context(), res.GetVersion())
@@ -37,6 +44,24 @@ func newClusterFinalize(a *app) *cobra.Command {
 			})
 		},
 	}
+	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask, even in an interactive shell")
+	return cmd
+}
+
+// confirmFinalize prints what finalizing would revoke, deny or reassign, and asks a person to accept that.
+func (a *app) confirmFinalize(cmd *cobra.Command, yes bool) error {
+	res, err := call(cmd.Context(), a, memberService, memberClient.FinalizeUpgrade, &adminv1.FinalizeUpgradeRequest{DryRun: true})
+	if connect.CodeOf(err) == connect.CodeFailedPrecondition { // the node's release has no check
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	verb.Warn(cmd.ErrOrStderr(), res.GetWarnings())
+	if len(res.GetWarnings()) == 0 || yes || a.wantsJSON() || !a.inInteractiveShell() {
+		return nil
+	}
+	return a.confirm(cmd, "Finalizing cannot be undone.\n")
 }
 
 // checkFinalized fails if only some members support a version above the cluster's. A node of an older release does not report

@@ -32,7 +32,7 @@ func newClusterRecover(a *app) *cobra.Command {
 			"   pulls and pushes, but backs up, deletes and sends nothing, except for ACME orders.\n" +
 			"   --take-ownership in step 4 replaces this step.\n\n" +
 			"Recovery increases the cluster's incarnation number, so an old member that returns is rejected.\n" +
-			"It also finalizes a pending upgrade, unless cluster.upgrade is manual.",
+			"It also finalizes a pending upgrade, unless cluster.upgrade is manual or the upgrade check has a finding.",
 		Example: "  pontoon cluster recover            # show the log position\n  pontoon cluster recover --yes      # on the chosen node",
 		Args:    exactArgs(0),
 		RunE: func(cmd *cobra.Command, _ []string) error {

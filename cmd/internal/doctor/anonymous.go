@@ -25,22 +25,26 @@ func (n *Node) checkAnonymous(ctx context.Context) (out findings) {
 
 // diagnoseAnonymous reports whether pushes without a login are possible, and whether the settings that forbid them are in effect.
 func diagnoseAnonymous(c config.ProjectsConfig, requiresLogin bool, rules *policy.Rules) findings {
-	const advice = "set projects.forbidanonymouspush to true on every node"
-	wanted, setting := policy.AnonymousUnlimited, ""
+	const advice = "once any upgrade is finalized, set projects.forbidanonymouspush to true on every node"
+	wanted, setting, verb := policy.AnonymousUnlimited, "", policy.Push
 	switch {
 	case c.ForbidPublic:
-		wanted, setting = policy.AnonymousNoAccess, "projects.forbidpublic"
+		wanted, setting, verb = policy.AnonymousNoAccess, "projects.forbidpublic", policy.Pull
 	case c.ForbidAnonymousPush:
 		wanted, setting = policy.AnonymousNoPush, "projects.forbidanonymouspush"
 	}
-	open := rules.For(policy.Identity{Subject: policy.Anonymous}, nil).Patterns(policy.Push)
+	open := rules.For(policy.Identity{Subject: policy.Anonymous}, nil).Patterns(verb)
+	report := note
+	if len(open) > 0 {
+		report = warning
+	}
 	switch {
 	case !requiresLogin && setting != "":
 		return warning("access", "%s has no effect, because this node requires no login: configure auth", setting)
 	case !requiresLogin:
 		return nil
 	case rules.AnonymousLimit() < wanted:
-		return warning("access", "%s has no effect yet: restart every node with it, and finalize the upgrade if one is in progress",
+		return report("access", "%s has no effect yet: restart every node with it, and finalize the upgrade if one is in progress",
 			setting)
 	case rules.AnonymousLimit() != policy.AnonymousUnlimited:
 		return ok("access", "pushes require a login")
@@ -50,5 +54,5 @@ func diagnoseAnonymous(c config.ProjectsConfig, requiresLogin bool, rules *polic
 	case rules.OnlyInitial() && !c.Personal && len(c.Creators) == 0: // only the admin socket can add a rule
 		return note("access", "an access rule could allow anonymous pushes: %s", advice)
 	}
-	return warning("access", "any project admin can allow anonymous pushes: %s", advice)
+	return note("access", "any project admin can allow anonymous pushes: %s", advice)
 }

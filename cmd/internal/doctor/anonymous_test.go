@@ -19,7 +19,8 @@ func TestAnonymousPushesAreReportedUntilTheyAreForbidden(t *testing.T) {
 		want  string
 	}{
 		{diagnoseAnonymous(config.ProjectsConfig{}, true, initial), false, "projects.forbidanonymouspush"},
-		{diagnoseAnonymous(config.ProjectsConfig{Personal: true}, true, initial), true, "any project admin"},
+		{diagnoseAnonymous(config.ProjectsConfig{Personal: true}, true, initial), false, "any project admin"},
+		{diagnoseAnonymous(forbid, true, initial), false, "no effect yet"},
 		{diagnoseAnonymous(config.ProjectsConfig{}, true, open), true, "pushes to a/**"},
 		{diagnoseAnonymous(forbid, true, open), true, "no effect yet"},
 		{diagnoseAnonymous(forbid, false, initial), true, "requires no login"},

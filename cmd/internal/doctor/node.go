@@ -114,6 +114,7 @@ func (n *Node) checkup(ctx context.Context) *checkupv1.CheckupResponse {
 	wg.Go(func() { out.Shared, _ = runShared(ctx, &n.checker, "shared", n.sharedSettings) })
 	wg.Go(func() { out.Links, _ = runShared(ctx, &n.checker, "links", n.checkLinks) })
 	checks := append(t.checks(), check{"node", "the node's state", n.checkHealth}, check{"config", configFiles, n.checkConfig})
+	checks = append(checks, check{"upgrade", "the node's state", n.checkUpgrade})
 	out.Findings = n.checker.run(ctx, checks)
 	wg.Wait()
 	return out

@@ -45,6 +45,7 @@ var table = map[string]kind{
 		"restore or correct the file; `pontoon config check` validates it", warns},
 	"expiry":           {"Deletes expired locks, uploads and events", readLog, 0},
 	"upgrade":          {"Finalizes upgrades", checkMembers, 0},
+	"upgrade-check":    {"Checks what finalizing an upgrade would revoke, deny or reassign", readLog, warns},
 	"voters":           {"Promotes and removes voters", checkMembers, 0},
 	"log-compaction":   {"Keeps the Raft log within its size limit", checkDisk, 0},
 	"disk-space":       {"Measures free disk space, and keeps a reserve", checkDisk, warns},

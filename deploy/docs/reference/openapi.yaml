@@ -5189,7 +5189,7 @@ components:
       properties:
         check:
           type: string
-          description: One of node, quorum, network, clock, data, disk, fsync, store, bucket, backup, certificate, limits, config, job or protection.
+          description: One of node, quorum, network, clock, data, disk, fsync, store, bucket, backup, certificate, limits, config, job, protection or upgrade.
         level:
           type: string
           description: One of ok, note (informational, possibly intended), warning (works, but at a risk) or problem (fails or is about to fail).
@@ -5484,6 +5484,10 @@ components:
           items: {type: string}
     pontoon.admin.v1.FinalizeUpgradeRequest:
       type: object
+      properties:
+        dryRun:
+          type: boolean
+          description: Only return the warnings.
     pontoon.admin.v1.FinalizeUpgradeResponse:
       type: object
       properties:
@@ -5494,6 +5498,10 @@ components:
           type: integer
           format: int64
           description: The current version. It equals before if no upgrade was pending.
+        warnings:
+          type: array
+          description: 'With dry_run: what finalizing would revoke, deny or reassign.'
+          items: {type: string}
     pontoon.admin.v1.Finding:
       type: object
       description: Finding is a bucket setting that conflicts with the registry.
@@ -6113,7 +6121,7 @@ components:
       properties:
         by:
           type: string
-          description: One of untagged, trash, grace, upload, delay, backup, epoch or snapshot. Package cluster/gc defines them.
+          description: One of untagged, trash, grace, upload, delay, backup, epoch, leftover or snapshot. Package cluster/gc defines them.
         bytes:
           type: string
           format: int64
@@ -8269,7 +8277,7 @@ components:
       properties:
         action:
           type: string
-          description: One of delete-manifest, condemn-blob (mark for deletion), delete-key, keep-key, delete-orphan or abort-multipart.
+          description: One of delete-manifest, condemn-blob (mark for deletion), delete-key, keep-key, delete-orphan, abort-multipart or keep-leftover.
         bytes:
           type: string
           format: int64
@@ -9808,6 +9816,9 @@ components:
     pontoon.admin.v1.RunCycleRequest:
       type: object
       properties:
+        deleteLeftovers:
+          type: boolean
+          description: Also delete the existing leftovers, in all stores. Layers that only another copy of this cluster knows are lost.
         wait:
           type: boolean
           description: Stream the cycle's progress until it ends.
@@ -11214,7 +11225,7 @@ components:
         unneededKeys:
           type: string
           format: int64
-          description: These are not differences. Unneeded keys are waiting for deletion, and orphan keys are deleted by a later cycle.
+          description: These are not differences. Unneeded keys are waiting for deletion, and orphan keys are deleted by a later cycle unless they are leftovers.
     pontoon.admin.v1.Vulnerability:
       type: object
       properties:
@@ -11631,6 +11642,13 @@ components:
           type: string
           format: int64
           description: The number of keys and multipart uploads that the store failed to delete.
+        leftoverBytes:
+          type: string
+          format: int64
+        leftoverKeys:
+          type: string
+          format: int64
+          description: The orphaned objects and multipart uploads that were kept because another copy of the cluster may need them.
         marked:
           type: string
           format: int64

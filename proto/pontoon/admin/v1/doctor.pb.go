@@ -117,7 +117,7 @@ type Diagnosis struct {
 	// One of ok, note (informational, possibly intended), warning (works, but at a risk) or problem (fails or is about to
 	// fail).
 	Level string `protobuf:"bytes,1,opt,name=level,proto3" json:"level,omitempty"`
-	// One of node, quorum, network, clock, data, disk, fsync, store, bucket, backup, certificate, limits, config, job or protection.
+	// One of node, quorum, network, clock, data, disk, fsync, store, bucket, backup, certificate, limits, config, job, protection or upgrade.
 	Check string `protobuf:"bytes,2,opt,name=check,proto3" json:"check,omitempty"`
 	// The names of the affected nodes. Empty if the result applies to the whole cluster.
 	Nodes []string `protobuf:"bytes,3,rep,name=nodes,proto3" json:"nodes,omitempty"`

@@ -404,7 +404,9 @@ func (x *TransferLeadershipResponse) GetLeader() string {
 }
 
 type FinalizeUpgradeRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Only return the warnings.
+	DryRun        bool `protobuf:"varint,1,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -439,11 +441,20 @@ func (*FinalizeUpgradeRequest) Descriptor() ([]byte, []int) {
 	return file_pontoon_admin_v1_member_proto_rawDescGZIP(), []int{8}
 }
 
+func (x *FinalizeUpgradeRequest) GetDryRun() bool {
+	if x != nil {
+		return x.DryRun
+	}
+	return false
+}
+
 type FinalizeUpgradeResponse struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Before uint32                 `protobuf:"varint,1,opt,name=before,proto3" json:"before,omitempty"`
 	// The current version. It equals before if no upgrade was pending.
-	Version       uint32 `protobuf:"varint,2,opt,name=version,proto3" json:"version,omitempty"`
+	Version uint32 `protobuf:"varint,2,opt,name=version,proto3" json:"version,omitempty"`
+	// With dry_run: what finalizing would revoke, deny or reassign.
+	Warnings      []string `protobuf:"bytes,3,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -492,6 +503,13 @@ func (x *FinalizeUpgradeResponse) GetVersion() uint32 {
 	return 0
 }
 
+func (x *FinalizeUpgradeResponse) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
+}
+
 var File_pontoon_admin_v1_member_proto protoreflect.FileDescriptor
 
 const file_pontoon_admin_v1_member_proto_rawDesc = "" +
@@ -515,11 +533,13 @@ const file_pontoon_admin_v1_member_proto_rawDesc = "" +
 	"\x19TransferLeadershipRequest\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\"4\n" +
 	"\x1aTransferLeadershipResponse\x12\x16\n" +
-	"\x06leader\x18\x01 \x01(\tR\x06leader\"\x18\n" +
-	"\x16FinalizeUpgradeRequest\"K\n" +
+	"\x06leader\x18\x01 \x01(\tR\x06leader\"1\n" +
+	"\x16FinalizeUpgradeRequest\x12\x17\n" +
+	"\adry_run\x18\x01 \x01(\bR\x06dryRun\"g\n" +
 	"\x17FinalizeUpgradeResponse\x12\x16\n" +
 	"\x06before\x18\x01 \x01(\rR\x06before\x12\x18\n" +
-	"\aversion\x18\x02 \x01(\rR\aversion2\x87\x04\n" +
+	"\aversion\x18\x02 \x01(\rR\aversion\x12\x1a\n" +
+	"\bwarnings\x18\x03 \x03(\tR\bwarnings2\x87\x04\n" +
 	"\rMemberService\x12_\n" +
 	"\vListMembers\x12$.pontoon.admin.v1.ListMembersRequest\x1a%.pontoon.admin.v1.ListMembersResponse\"\x03\x90\x02\x01\x12]\n" +
 	"\fRemoveMember\x12%.pontoon.admin.v1.RemoveMemberRequest\x1a&.pontoon.admin.v1.RemoveMemberResponse\x12]\n" +

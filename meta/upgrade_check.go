@@ -1,0 +1,165 @@
+package meta
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/pontoon-registry/pontoon/meta/policy"
+	"github.com/pontoon-registry/pontoon/meta/retention"
+	"github.com/pontoon-registry/pontoon/proto/compat"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+// upgradeChecks has a row for each way in which a command version revokes, denies or reassigns something in the existing state.
+var upgradeChecks = []struct {
+	// version is the command version that has the effect. The check runs below it.
+	version uint32
+	// find returns the names of the affected objects. now is the wall time.
+	find func(v *View, now int64) []string
+	// effect continues "finalizing the upgrade", and advice says how to avoid it.
+	effect, advice string
+}{
+	{versionOfSafeguards, (*View).imagesFailingStricterPolicies, "makes policies stricter for these images",
+		"push or scan them again, and attach their VEX documents in the same repository"},
+	{versionOfRevocations, (*View).robotsWithReusedSecrets, "revokes the secrets of these robots, because they were revoked before",
+		"give the robots new secrets"},
+	{versionOfRevocations, (*View).objectsToReserve, "denies project admins changes to these objects",
+		"create them again as the project's admin"},
+	{versionOfRevocations, (*View).protectionsToReassign, "reassigns these objects to the registry-wide admins, whose files manage them",
+		"let the project's admin take them over with `pontoon apply`"},
+	{versionOfRevocations, (*View).anonymousAccessToDeny, "denies this anonymous access, which the settings under projects forbid",
+		"give the clients a login, and remove the access"},
+	{NewestVersion, (*View).storedOptions, "enables these options, which an older node stored and ignored",
+		"save the objects again without them"},
+}
+
+// maxUpgradeObjects limits the objects that one finding names.
+const maxUpgradeObjects = 10
+
+// UpgradeFinding describes one effect of finalizing an upgrade, and what an operator can do about it.
+type UpgradeFinding struct{ Message, Advice string }
+
+func (f UpgradeFinding) String() string { return f.Message + ": " + f.Advice }
+
+// CheckUpgrade returns what raising the command version to NewestVersion would revoke, deny or reassign at the wall time now. It
+// reads nothing if the cluster has that version. Otherwise it can take seconds in a large registry.
+func (v *View) CheckUpgrade(now int64) (findings []UpgradeFinding, err error) {
+	for _, check := range upgradeChecks {
+		if v.system.GetVersion() >= check.version {
+			continue
+		}
+		names := check.find(v, now)
+		if len(names) == 0 {
+			continue
+		}
+		if more := len(names) - maxUpgradeObjects; more > 0 {
+			names = append(names[:maxUpgradeObjects], fmt.Sprintf("and %d more", more))
+		}
+		findings = append(findings, UpgradeFinding{
+			Message: "finalizing the upgrade " + check.effect + ": " + strings.Join(names, ", "),
+			Advice:  check.advice + ", or accept this with `pontoon cluster finalize`",
+		})
+	}
+	return findings, v.err
+}
+
+// robotsWithReusedSecrets returns the robots with a valid secret that retireEarlierSecrets would revoke.
+func (v *View) robotsWithReusedSecrets(now int64) (robots []string) {
+	revoked := map[string]bool{}
+	for _, s := range v.Access().earlierSecrets(now) {
+		if s.GetRevoked() != nil {
+			revoked[s.ID] = true
+		}
+	}
+	_ = v.Access().EachSecret("", func(s SecretItem) bool { // the error is kept in rows.err
+		if name, isRobot := strings.CutPrefix(s.Subject, policy.KindRobot); isRobot && revoked[s.ID] && !s.Ended(now) {
+			robots = append(robots, name)
+		}
+		return true
+	})
+	return slices.Compact(robots)
+}
+
+// objectsToReserve returns the reserved objects that a project admin can still change.
+func (v *View) objectsToReserve(int64) (labels []string) {
+	add := func(label string, patterns ...string) {
+		if haveProjectAdmins(v.rules, patterns) {
+			labels = append(labels, label)
+		}
+	}
+	for _, rule := range v.retentionPolicy().GetRules() {
+		if !mayBeDelegated(rule, v.system.GetVersion()) {
+			add("retention rule "+retention.FullName(rule), rule.GetRepositories()...)
+		}
+	}
+	for _, m := range v.mirrorsUnder("") {
+		if v.isReservedRemote(m.GetRule().GetRemote(), m.GetRule().GetPull()) {
+			add("replication rule "+m.GetName(), m.GetRule().GetRepositories())
+		}
+	}
+	for _, p := range v.proxiesUnder("") {
+		if v.isReservedRemote(p.GetRemote(), true) {
+			add("cache "+p.GetRepositories(), p.GetRepositories())
+		}
+	}
+	remotes, _ := v.Remotes() // the error is kept in rows.err
+	for _, r := range remotes {
+		if r.GetEcr() != nil {
+			add("remote "+r.GetName(), RemoteOwners(r.GetName()))
+		}
+	}
+	return labels
+}
+
+func (v *View) protectionsToReassign(int64) (labels []string) {
+	for _, c := range v.takenOverProtections(v.rules) {
+		labels = append(labels, ObjectLabel(c.GetKind(), c.GetName()))
+	}
+	return labels
+}
+
+func (v *View) anonymousAccessToDeny(int64) (access []string) {
+	system := &metav1.System{}
+	v.read(prefixKey(nil, rangeSystem), system) // v.system lacks the settings of newer versions
+	verb, prefix := policy.Push, "pushes to "
+	switch settings := system.GetSettings(); {
+	case settings.GetForbidPublic():
+		verb, prefix = policy.Pull, "pulls from "
+	case !settings.GetForbidAnonymousPush():
+		return nil
+	}
+	for _, pattern := range v.rules.For(policy.Identity{Subject: policy.Anonymous}, nil).Patterns(verb) {
+		access = append(access, prefix+pattern)
+	}
+	return access
+}
+
+// storedOptions returns the options in rules that are newer than the cluster version. See CheckOptions.
+func (v *View) storedOptions(int64) (options []string) {
+	add := func(label string, row proto.Message) {
+		for _, option := range compat.Options(row, v.system.GetVersion()) {
+			options = append(options, fmt.Sprintf("%q in %s", option, label))
+		}
+	}
+	r := &rows{src: v.src}
+	_, rules, verdicts := r.decodeAt(NewestVersion)
+	add("the access rules", rules.Policy())
+	add("the registry-wide policies", verdicts)
+	add("the retention rules", r.retentionPolicy())
+	r.scan(prefixKey(nil, rangeProjectRules), nil, func(k, _ []byte) bool {
+		project, _ := cutName(k[1:])
+		add("the policies of the project "+project, r.projectRules(project))
+		return true
+	})
+	for _, p := range r.proxiesUnder("") {
+		add("the cache "+p.GetRepositories(), p)
+	}
+	for _, m := range r.mirrorsUnder("") {
+		add("the replication rule "+m.GetName(), m.GetRule())
+	}
+	v.fail(r.err)
+	return options
+}

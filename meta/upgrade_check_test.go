@@ -1,0 +1,128 @@
+package meta
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+const (
+	raiseTo12       = `raise_version {version: 12}`
+	annAdminOfAAndB = `apply_policy {sections: "rules" policy {rules {name: "r" who: "user:ann" role: "admin" repositories: ["a/**", "b/**"]}}}`
+)
+
+func keepRuleFor(repositories string) string {
+	return `set_retention {policy {rules {name: "r" repositories: [` + repositories + `] tags: "*" keep_always: true}}}`
+}
+
+// expectUpgradeFinding checks that the only finding names these objects, or that there is none.
+func (l timeline) expectUpgradeFinding(objects string) {
+	l.t.Helper()
+	v := l.View()
+	defer v.Close()
+	findings, err := v.CheckUpgrade(v.WallTime())
+	closed(l.t, err)
+	var got []string
+	for _, f := range findings {
+		_, names, _ := strings.Cut(f.Message, ": ")
+		got = append(got, names)
+	}
+	if strings.Join(got, "; ") != objects {
+		l.t.Errorf("got %v, want a finding for %q", findings, objects)
+	}
+}
+
+func TestTheUpgradeCheckNamesAffectedObjects(t *testing.T) {
+	const admin = `set_project_member {project: "a" subject: "user:ann" role: "admin"}`
+	const remote, mirror = `put_remote {remote {name: "r"}}`, `create_mirror {name: "a/m" rule {repositories: "a/x" remote: "r" remote_repositories: "x"}}`
+	const cache = `set_proxy {proxy {allow: "**" repositories: "a/hub/**" remote: "r"}}`
+	const forbid = `open_term {term: 9 settings {grace: 1 upload_lifetime: 1 forbid_anonymous_push: true}}`
+	rule := func(who, role string) string {
+		return fmt.Sprintf(`apply_policy {revision: 1 sections: "rules" policy {rules {name: "r" who: %q role: %q repositories: "**"}}}`, who, role)
+	}
+	for name, c := range map[string]struct {
+		want     string
+		commands []string
+	}{
+		"revoked secret":       {"", []string{revokeRobotCI}},
+		"secret issued again":  {"a/ci", []string{revokeRobotCI, deleteRobotCI, createRobotCI, issueTo("a/ci", "leaked", "")}},
+		"shared secret":        {"b/other", []string{issueTo("b/other", "leaked", ""), revokeRobotCI}},
+		"secret in an overlap": {"", []string{issueTo("a/ci", "new", "others_expire: 9000000000000000000")}},
+		"reserved remote":      {"replication rule a/m, cache a/hub/**", []string{admin, remote, mirror, cache}},
+		"no project admin":     {"", []string{remote, mirror, cache}},
+		"registry-wide admin":  {"", []string{admin, rule("user:ann", "admin"), remote, mirror}},
+		"ECR login":            {"remote a/ecr", []string{admin, `put_remote {remote {name: "a/ecr" ecr {}}}`}},
+		"operator's retention": {"retention rule a/r", []string{admin, keepRuleFor(`"a/**"`)}},
+		"project's retention":  {"", []string{admin, byAnn + keepRuleFor(`"a/**"`)}},
+		"anonymous pushes":     {"pushes to **", []string{forbid, rule("anonymous", "developer")}},
+		"anonymous pulls":      {"", []string{forbid, rule("anonymous", "viewer")}},
+		"stored option": {`"allow_pushes" in the registry-wide policies`, []string{
+			`set_verdict_policy {policy {gates {name: "g" repositories: "**" severity: SEVERITY_HIGH refuse_pulls: true allow_pushes: true}}}`}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			l := newRobotTimeline(t)
+			l.do(c.commands...)
+			l.expectUpgradeFinding(c.want)
+			l.do(raiseTo12)
+			l.expectUpgradeFinding("")
+		})
+	}
+}
+
+func TestTheUpgradeCheckNamesImagesUnderStricterPolicies(t *testing.T) {
+	vexIn := func(body string) []*metav1.Document {
+		return []*metav1.Document{{Kind: "vex", Manifest: digestOf(body).Bytes()}}
+	}
+	suppressed := []*metav1.Finding{{Id: "CVE-1", Severity: metav1.Severity_SEVERITY_HIGH, Vex: "not_affected", VexHonoured: true}}
+	for name, c := range map[string]struct {
+		want      string
+		documents []*metav1.Document
+		found     []*metav1.Finding
+		omitted   bool
+	}{
+		"clean":                     {},
+		"own VEX":                   {documents: vexIn("{}"), found: suppressed},
+		"VEX of another repository": {want: "a/b:v1", documents: vexIn("other"), found: suppressed},
+		"truncated report":          {want: "a/b:v1", omitted: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			l := newTimeline(t)
+			l.do(`raise_version {version: 9}`, l.push("ann", "v1", "{}"), `set_scanners {scanners {name: "s"}}`,
+				`set_verdict_policy {policy {`+cleanProd+`}}`)
+			v := l.View()
+			report := &metav1.Report{Scanner: "s", Outcome: metav1.ScanOutcome_SCAN_OUTCOME_DONE, Documents: c.documents}
+			steps, err := v.PlanReport("a/b", digestOf("{}"), report, c.found)
+			v.Close()
+			closed(t, err)
+			if c.omitted {
+				steps[len(steps)-1].Report.Omitted = 1
+			}
+			for _, step := range steps {
+				l.do(fmt.Sprintf("put_report {%v}", step))
+			}
+			l.expectUpgradeFinding(c.want)
+		})
+	}
+}
+
+func TestProjectAdminsKeepTheirEarlierRetentionRules(t *testing.T) {
+	for _, c := range []struct {
+		version      int
+		by, patterns string
+		want         metav1.Kind
+	}{
+		{9, byAnn, `"a/**"`, metav1.Kind_KIND_UNSPECIFIED},
+		{10, byAnn, `"a/**", "b/**"`, metav1.Kind_KIND_UNSPECIFIED},
+		{10, "", `"a/**"`, metav1.Kind_KIND_DENIED},
+		{11, "", `"a/**", "b/**"`, metav1.Kind_KIND_DENIED},
+	} {
+		t.Run(fmt.Sprint(c.version, c.patterns), func(t *testing.T) {
+			l := newTimeline(t)
+			l.do(fmt.Sprintf(`raise_version {version: %d}`, c.version), annAdminOfAAndB, c.by+keepRuleFor(c.patterns), raiseTo12)
+			change := strings.NewReplacer("{policy", "{revision: 1 policy", `tags: "*"`, `tags: "v*"`)
+			l.expect(c.want, byAnn+change.Replace(keepRuleFor(c.patterns)))
+		})
+	}
+}
