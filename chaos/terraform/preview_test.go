@@ -146,6 +146,17 @@ func TestAPlanRejectsInvalidValues(t *testing.T) {
 	}
 }
 
+func TestADestroyWithoutRefreshAcceptsInvalidValues(t *testing.T) {
+	t.Parallel()
+	config := block("project", "team", `name = "team"`) +
+		block("immutable_tags", "releases", `name = "${pontoon_project.team.name}/releases"`, `tags = ["v*"]`)
+	w := newRegistry(t, 1, "").newWorkspace(t, "root", config)
+	w.apply(each(config, "created"))
+	w.write("main.tf", replace(t, config, "v*", "v[0-9"))
+	w.expectFailure("destroy -auto-approve", "tags:")
+	expectText(t, w.must("destroy", "-auto-approve", "-refresh=false"), "2 destroyed")
+}
+
 func TestAFailedChangeKeepsTheRulesOfAProject(t *testing.T) {
 	t.Parallel()
 	r := newRegistry(t, 1, "")
