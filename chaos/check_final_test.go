@@ -151,7 +151,7 @@ func (r *chaosRun) checkBucket(ctx context.Context, images []*poolImage) {
 	r.workload.countCheck("I2")
 	var err error
 	if !r.poll(3*time.Minute, func(context.Context) bool {
-		_, err = r.testbed.cluster.Nodes[0].CLI("gc", "run", "--wait")
+		_, err = r.testbed.cluster.Nodes[0].CLI("gc", "run", "--wait", "--delete-leftovers", "--yes")
 		for _, store := range r.testbed.stores {
 			if wrong := harness.CheckContents(ctx, store.bucket, needed); wrong != nil {
 				err = errors.Join(err, fmt.Errorf("%s: %w", store.name, wrong))

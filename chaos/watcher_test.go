@@ -224,7 +224,7 @@ func (l *collector) run(ctx context.Context) {
 func (l *collector) cycle(ctx context.Context, d endpoint) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, 5*testbedGrace())
 	defer cancel()
-	cmd := exec.CommandContext(ctx, l.binary, "gc", "run", "--wait", "--output", "json", "--config", d.config)
+	cmd := exec.CommandContext(ctx, l.binary, "gc", "run", "--wait", "--delete-leftovers", "--yes", "--output", "json", "--config", d.config)
 	var complaints strings.Builder
 	cmd.Stderr = &complaints
 	out, err := cmd.Output()

@@ -16,7 +16,7 @@ import (
 func (s *gcService) RunCycle(
 	ctx context.Context, req *adminv1.RunCycleRequest, stream *connect.ServerStream[adminv1.RunCycleResponse],
 ) error {
-	requestIndex, err := s.proposeCycle(ctx, nil)
+	requestIndex, err := s.proposeCycle(ctx, &metav1.RequestCycle{DeleteLeftovers: req.GetDeleteLeftovers()})
 	if err != nil {
 		return err
 	}
@@ -61,15 +61,15 @@ func (s *gcService) RunCycle(
 }
 
 // proposeCycle requests a cycle and returns the log index of the request.
-func (s *gcService) proposeCycle(ctx context.Context, forgetEpochs []string) (uint64, error) {
-	command := requestCycle(forgetEpochs)
+func (s *gcService) proposeCycle(ctx context.Context, request *metav1.RequestCycle) (uint64, error) {
+	command := requestCycle(request)
 	command.Envelope = envelope(ctx)
 	res, err := s.ledger.Propose(ctx, command)
 	return res.GetIndex(), err
 }
 
-func requestCycle(forgetEpochs []string) *metav1.Command {
-	return &metav1.Command{Kind: &metav1.Command_RequestCycle{RequestCycle: &metav1.RequestCycle{ForgetEpochs: forgetEpochs}}}
+func requestCycle(request *metav1.RequestCycle) *metav1.Command {
+	return &metav1.Command{Kind: &metav1.Command_RequestCycle{RequestCycle: request}}
 }
 
 // cycleForRequest returns the earliest cycle that serves the request at the given log index: the first whose last request
@@ -138,7 +138,7 @@ func (s *gcService) AdoptStore(
 		return err
 	}
 	if len(req.GetForgetEpochs()) > 0 && !req.GetDryRun() {
-		if adoption.Request, err = s.proposeCycle(ctx, req.GetForgetEpochs()); err != nil {
+		if adoption.Request, err = s.proposeCycle(ctx, &metav1.RequestCycle{ForgetEpochs: req.GetForgetEpochs()}); err != nil {
 			return err
 		}
 	}
@@ -181,7 +181,7 @@ func (s *gcService) checkCanForget(ctx context.Context, epochs []string) error {
 		if err != nil {
 			return err
 		}
-		needed := meta.NeededVersion(requestCycle(epochs))
+		needed := meta.NeededVersion(requestCycle(&metav1.RequestCycle{ForgetEpochs: epochs}))
 		if now := system.GetVersion(); now < needed {
 			return meta.Refuse(metav1.Kind_KIND_UNSUPPORTED, metav1.Noun_NOUN_CYCLE,
 				"forget_epochs: needs command version %d, the cluster has %d: upgrade all nodes, then run `pontoon cluster finalize`",

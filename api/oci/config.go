@@ -62,6 +62,8 @@ type Config struct {
 
 	// UploadKeys is push.Config.UploadKeys. It must return the same keys as those that Access uses for tokens.
 	UploadKeys func() []uploadid.Key
+	// Attempts names new storage keys. It may be nil.
+	Attempts blobs.Attempts
 
 	// Delete allows DELETE of tags, manifests and blobs. If false, those requests get 405.
 	Delete bool
@@ -180,7 +182,7 @@ func (c *Config) ForPush() push.Config {
 	return push.Config{
 		Ledger: c.Ledger, Store: c.Store, StoreName: c.StoreName, Admit: c.Admit, Log: c.Log, Metrics: c.Metrics, Timing: c.Timing,
 		ProposeTimeout: c.ProposeTimeout, SaveBytes: c.SaveBytes, SaveInterval: c.SaveInterval, UploadKeys: c.UploadKeys,
-		Regions: c.Regions,
+		Regions: c.Regions, Attempts: c.Attempts,
 	}
 }
 

@@ -185,6 +185,7 @@ func configureRig(t *testing.T, store blobs.Store, change func(*Config)) *rig {
 	r.clock.Store(time.Now().UnixNano())
 	r.ledger.Ledger = r.newLedger()
 	r.config = Config{Ledger: r.ledger, Store: r.store, StoreName: "test", Access: r.access, Delete: true, UploadKeys: uploadKeys}
+	r.config.Attempts = checkedAttempts(t)
 	if change != nil {
 		change(&r.config)
 	}

@@ -41,6 +41,7 @@ func (c uploader) putUpload() error {
 		return err
 	}
 	a := s.newAttempt(u)
+	defer a.End()
 	a.HashFor(d)
 	if !s.ranged && c.r.ContentLength != 0 && a.Holds(d) {
 		// An earlier, identical PUT saved these bytes but did not commit them.

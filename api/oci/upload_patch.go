@@ -79,6 +79,7 @@ func (c uploader) patchUpload() error {
 		return err
 	}
 	a := s.newAttempt(u)
+	defer a.End()
 	if err := a.Admit(c.r.Context(), ""); err != nil {
 		return err
 	}

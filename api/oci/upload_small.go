@@ -35,6 +35,7 @@ func (s *uploadSession) commitSmall(d meta.Digest) (done bool, err error) {
 		return false, nil
 	}
 	a := s.newAttempt(u)
+	defer a.End()
 	defer a.Abandon()
 	a.HashFor(d)
 	content, err := s.body.peekAll()

@@ -30,6 +30,8 @@ type Attempt struct {
 	id       string
 	keys     blobs.Name
 	revision uint64
+	// endKeys allows keys to be sealed.
+	endKeys func()
 	// from is the upload as it was before the attempt.
 	from *Upload
 	// store receives the bytes. With regions, selectStores replaces it, and sets storeID and second.
@@ -73,12 +75,14 @@ type checkpoint struct {
 }
 
 // Attempt prepares to write to an upload at its current offset. length is the number of bytes expected, or -1 if unknown.
+// The caller must call End.
 func (r *Repository) Attempt(u *Upload, length int64) *Attempt {
 	a := &Attempt{
 		target: &r.target, id: u.ID, revision: u.GetRevision(), saved: progressOf(u), partPages: u.GetPartPages(), end: -1,
-		keys:   blobs.Name{Epoch: u.epoch, Upload: u.ID, Attempt: randomName()},
+		keys:   blobs.Name{Epoch: u.epoch, Upload: u.ID},
 		offset: u.GetOffset(), hasQuota: u.hasQuota, from: u, store: r.cfg.Store,
 	}
+	a.keys.Attempt, a.endKeys = r.cfg.Attempts.Begin()
 	if length >= 0 {
 		a.end = a.offset + length
 	}
@@ -94,10 +98,13 @@ func (r *Repository) Attempt(u *Upload, length int64) *Attempt {
 	return a
 }
 
+// End declares that the attempt will save and commit nothing more, so that its orphans can be deleted (GC-11).
+func (a *Attempt) End() { a.endKeys() }
+
 // Offset returns the end of the written bytes, counted from the start of the blob.
 func (a *Attempt) Offset() int64 { return a.offset }
 
-// randomName returns 32 lowercase hexadecimal digits to identify an upload or attempt.
+// randomName returns 32 lowercase hexadecimal digits to identify an upload.
 func randomName() string {
 	var b [16]byte
 	_, _ = rand.Read(b[:]) // crypto/rand never fails
@@ -108,7 +115,7 @@ func randomName() string {
 // the end of the attempt's name, which every release saves with the upload.
 func (a *Attempt) SetRange(offset, length int64) {
 	suffix := rangeSuffix(offset, length)
-	a.keys.Attempt = a.keys.Attempt[len(suffix):] + suffix
+	a.keys.Attempt = a.keys.Attempt[:len(a.keys.Attempt)-len(suffix)] + suffix
 }
 
 // LastRangeWas reports whether the upload's latest writer passed this range to SetRange.

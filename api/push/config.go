@@ -33,6 +33,8 @@ type Config struct {
 	Ledger    meta.Ledger
 	Store     blobs.Store
 	StoreName string
+	// Attempts names new storage keys. It may be nil.
+	Attempts blobs.Attempts
 
 	// Regions is nil unless regions have their own stores. They then replace Store.
 	Regions Regions

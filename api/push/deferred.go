@@ -73,7 +73,9 @@ func (r *Repository) startedUpload(v *meta.View, id string) (*Upload, error) {
 
 // CancelUpload is like Cancel, and also cancels a deferred upload.
 func (r *Repository) CancelUpload(ctx context.Context, u *Upload) error {
-	return r.Attempt(u, 0).recordAndCancel(ctx)
+	a := r.Attempt(u, 0)
+	defer a.End()
+	return a.recordAndCancel(ctx)
 }
 
 // recordAndCancel cancels the upload. A deferred one needs a row for that, because its ID would otherwise stay valid.
@@ -157,7 +159,9 @@ func (a *Attempt) rewriteIfCollected(ctx context.Context, step func() error) err
 	if err := a.recordUpload(ctx); err != nil {
 		return err
 	}
-	a.keys.Attempt, a.offset, a.written, a.checkpoints, a.sum = randomName(), 0, blobs.Progress{}, nil, NewSum(a.sum.algorithm)
+	a.End()
+	a.keys.Attempt, a.endKeys = a.cfg.Attempts.Begin()
+	a.offset, a.written, a.checkpoints, a.sum = 0, blobs.Progress{}, nil, NewSum(a.sum.algorithm)
 	a.storeID, a.second = 0, secondCopy{}
 	if len(body) > 0 {
 		if err := a.write(ctx, body); err != nil {

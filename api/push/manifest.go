@@ -101,6 +101,7 @@ func (r *Repository) putLarge(ctx context.Context, m *Manifest, cmd *metav1.Comm
 	if err != nil {
 		return err
 	}
+	defer a.End()
 	if err := a.write(ctx, m.Body); err != nil {
 		return a.endPrivate(ctx, err)
 	}

@@ -99,6 +99,7 @@ func (r *Repository) Blob(ctx context.Context, d meta.Digest, size int64, in io.
 	if err != nil {
 		return err
 	}
+	defer a.End()
 	if err := a.Admit(ctx, d); err != nil {
 		return err
 	}

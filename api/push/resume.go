@@ -45,6 +45,7 @@ func (r *Repository) ResumeBlob(ctx context.Context, d meta.Digest, size int64, 
 		return err
 	}
 	a := r.Attempt(u, -1)
+	defer a.End()
 	a.Saves = true
 	a.HashFor(d)
 	if a.offset > size { // the source reported another size before

@@ -46,7 +46,7 @@ func (t *target) openCommand(id string, algorithm byte) *metav1.Command {
 }
 
 // openPrivate opens a private upload, which only the returned attempt will write. The caller must end the attempt with
-// endPrivate.
+// endPrivate, and call End.
 func (r *Repository) openPrivate(ctx context.Context, d meta.Digest, length int64) (*Attempt, error) {
 	id, revision, err := r.Open(ctx, d.Algorithm())
 	if err != nil {

@@ -143,6 +143,7 @@ var holdDescriptions = map[string]string{
 	"delay":    "deleted layers within gc.delay",
 	"backup":   "deleted layers that a backup may need",
 	"epoch":    "deleted layers that another cluster wrote",
+	"leftover": "leftovers of a crash, an earlier release or another copy of this cluster",
 	"snapshot": "backups",
 	"trash":    "layers of images in the trash",
 }

@@ -82,7 +82,7 @@ func (b *faultCluster) heldPush(t *testing.T) {
 		if err := harness.NewClient(others[1].URL()).PushBlob(t.Context(), faultRepo, b.content(1000)); err != nil { // create garbage
 			t.Fatal(err)
 		}
-		if _, err := others[1].CLI("gc", "run", "--wait"); err != nil {
+		if _, err := others[1].CLI("gc", "run", "--wait", "--delete-leftovers", "--yes"); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -126,7 +126,7 @@ func (a *faultNode) tag(ctx context.Context) error {
 }
 
 func (a *faultNode) collect(context.Context) error {
-	_, err := a.n.CLI("gc", "run", "--wait")
+	_, err := a.n.CLI("gc", "run", "--wait", "--delete-leftovers", "--yes")
 	return err
 }
 

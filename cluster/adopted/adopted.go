@@ -82,6 +82,8 @@ type Config struct {
 	Own     blobs.Store
 	OwnName string
 	Admit   func(context.Context) error
+	// Attempts names new storage keys. It may be nil.
+	Attempts blobs.Attempts
 	// OwnKeys returns the driver of Own. Without it, the interrupted copy of a large layer starts again.
 	OwnKeys func() blobs.KeyWriter
 	// Replicate copies new objects to other regions as required, and returns the IDs of the stores that have them. It may be nil.

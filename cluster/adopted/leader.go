@@ -196,7 +196,7 @@ func (p *pass) work(ctx context.Context, b *batch) error {
 	if p.reader == nil {
 		p.reader = paced.NewReader(store.BytesPerSecond)
 	}
-	worker := storeWorker{p, store, b}
+	worker := storeWorker{pass: p, store: store, batch: b}
 	// A server-side copy of an unverified blob is read back, which cannot be resumed. So a large one is verified first.
 	if !b.row.IsSettling || (p.isLarge(b) && b.blobs[0].Unverified && store.Copy != nil) {
 		return worker.each(ctx, worker.verify)
@@ -212,6 +212,9 @@ func (p *pass) work(ctx context.Context, b *batch) error {
 	if err != nil {
 		return fmt.Errorf("open an upload for copies: %w", err)
 	}
+	prefix, end := p.cfg.Attempts.Begin()
+	defer end()
+	worker.attemptPrefix = prefix
 	copyErr := worker.each(ctx, func(ctx context.Context, blob meta.AdoptedBlob) error { return worker.migrate(ctx, blob, id) })
 	if err := p.cfg.Admit(ctx); err != nil { // The copies may have been written to the wrong store.
 		return err

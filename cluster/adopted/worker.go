@@ -25,6 +25,8 @@ type storeWorker struct {
 	pass  *pass
 	store *Store
 	batch *batch
+	// attemptPrefix starts the names of the copies.
+	attemptPrefix string
 }
 
 // each calls fn for the blobs of the batch, several at a time. It stops early only for an error that would affect all
@@ -118,7 +120,7 @@ func (sw storeWorker) attempt(
 	upload string,
 	method func(context.Context, meta.AdoptedBlob, blobs.Name) (string, error),
 ) (string, error) {
-	to := blobs.Name{Epoch: sw.batch.epoch, Upload: upload, Attempt: job.NewID()}
+	to := blobs.Name{Epoch: sw.batch.epoch, Upload: upload, Attempt: sw.attemptPrefix + job.NewID()[:16]}
 	key, err := method(ctx, blob, to)
 	if err != nil && !errors.Is(err, blobs.ErrUnsupported) {
 		_ = sw.pass.cfg.Own.Delete(ctx, to.Key(0)) // If this fails, garbage collection deletes the orphan.

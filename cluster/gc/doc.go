@@ -21,6 +21,9 @@
 //     log index up to which keys may have been deleted (GC-9).
 //   - GC-10: a key is deleted from a region's store only after that region's nodes have applied its marking, so a region that
 //     is cut off keeps the layers of its last state. The other stores do not wait. The key's row stays until all have deleted it.
+//   - GC-11: an orphan of this cluster's epoch is deleted only if the process that wrote it has sealed its attempt in this history,
+//     or if an operator has released it. No copy of the cluster therefore deletes a key that only another copy has recorded.
+//     The other orphans are counted as leftovers.
 //   - A cycle resumes after the loss of the leader at any point, and completed work is counted once.
 //
 // # Non-guarantees

@@ -72,6 +72,7 @@ func buildScene(t testing.TB) *scene {
 	// Two equally old open uploads. The metadata records only the ID of the first, and also the keys of the second.
 	u, v := s.open("new/x"), s.open("new/x")
 	s.write(u, []byte("small"))
+	s.seal(u.name)
 	s.spared = append(s.spared, u.progress.Pieces[0].Key)
 	s.write(v, []byte("more than one part"))
 	s.save(v)

@@ -130,6 +130,16 @@ func randomID() string {
 	return hex.EncodeToString(id[:])
 }
 
+// newAttempt returns the name of the first attempt of a new process.
+func newAttempt() string { return meta.AttemptPrefix(randomID(), 1) }
+
+// seal records that an attempt has ended.
+func (w *fixture) seal(name blobs.Name) {
+	w.t.Helper()
+	batch, _, _ := strings.Cut(name.Attempt, "n")
+	w.propose(&metav1.Command{Kind: &metav1.Command_SealBatch{SealBatch: &metav1.SealBatch{Batch: batch, Through: 1}}})
+}
+
 // upload is an upload in progress.
 type upload struct {
 	repository, id string
@@ -144,7 +154,7 @@ func (w *fixture) open(repository string) *upload {
 	r := w.propose(&metav1.Command{Kind: &metav1.Command_OpenUpload{OpenUpload: &metav1.OpenUpload{
 		Repository: repository, Id: u.id, Algorithm: 1, Store: "main"}}})
 	u.revision = r.GetUpload().GetRevision()
-	u.name = blobs.Name{Epoch: "solo", Upload: u.id, Attempt: randomID()[:8]}
+	u.name = blobs.Name{Epoch: "solo", Upload: u.id, Attempt: newAttempt()}
 	return u
 }
 
@@ -461,7 +471,8 @@ func (w *fixture) expire() {
 // plant stores an object under a key that the metadata does not record.
 func (w *fixture) plant(epoch string) string {
 	w.t.Helper()
-	name := blobs.Name{Epoch: epoch, Upload: randomID(), Attempt: "late"}
+	name := blobs.Name{Epoch: epoch, Upload: randomID(), Attempt: newAttempt()}
+	w.seal(name)
 	wr, err := w.store.Writer(w.t.Context(), blobs.Attempt{Name: name, PartBase: 1, Length: 3})
 	if err != nil {
 		w.t.Fatal(err)
@@ -477,7 +488,8 @@ func (w *fixture) plant(epoch string) string {
 // plantMultipart starts a multipart upload that the metadata does not record.
 func (w *fixture) plantMultipart(epoch string) string {
 	w.t.Helper()
-	name := blobs.Name{Epoch: epoch, Upload: randomID(), Attempt: "late"}
+	name := blobs.Name{Epoch: epoch, Upload: randomID(), Attempt: newAttempt()}
+	w.seal(name)
 	wr, err := w.store.Writer(w.t.Context(), blobs.Attempt{Name: name, PartBase: 1, Length: 20})
 	if err != nil {
 		w.t.Fatal(err)

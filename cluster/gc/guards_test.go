@@ -305,6 +305,7 @@ func TestALateWriteIsAnOrphan(t *testing.T) {
 		u := w.open("a/x")
 		w.write(u, []byte("late"))
 		w.save(u)
+		w.seal(u.name)
 		key := u.progress.Pieces[0].Key
 		w.propose(&metav1.Command{Kind: &metav1.Command_CancelUpload{CancelUpload: &metav1.CancelUpload{Id: u.id, Repository: "a/x"}}})
 		time.Sleep(sceneDelay + time.Second)
@@ -465,6 +466,7 @@ func TestAnExpiredUploadLeavesNothing(t *testing.T) {
 		w.write(saved, []byte("more than one part"))
 		w.save(saved)
 		w.write(unsaved, []byte("more than one part"))
+		w.seal(unsaved.name)
 		cfg := w.config()
 		cfg.UnsafeShort, cfg.OrphanAge = true, sceneOrphan
 		time.Sleep(59 * time.Minute)

@@ -27,11 +27,13 @@ const (
 	HeldBackup Holder = "backup"
 	// HeldEpoch covers keys marked for deletion that another cluster wrote.
 	HeldEpoch Holder = "epoch"
+	// HeldLeftover covers orphans that another copy of the cluster may need, in all stores.
+	HeldLeftover Holder = "leftover"
 	// HeldSnapshot covers the backups themselves.
 	HeldSnapshot Holder = "snapshot"
 )
 
-var holders = []Holder{HeldUntagged, HeldTrash, HeldGrace, HeldUpload, HeldDelay, HeldBackup, HeldEpoch, HeldSnapshot}
+var holders = []Holder{HeldUntagged, HeldTrash, HeldGrace, HeldUpload, HeldDelay, HeldBackup, HeldEpoch, HeldLeftover, HeldSnapshot}
 
 // Hold is the amount of data of one kind of hold. Depending on the kind, Count counts manifests, layers, uploads, keys or
 // backups.
@@ -67,6 +69,7 @@ func (c *Collector) Holds(ctx context.Context) (holds []Hold, partial bool, err 
 	defer cancel()
 	steps := []func(context.Context) error{
 		hc.countBackups,
+		hc.countLeftovers,
 		hc.countUploads,
 		hc.countCondemned,
 		hc.countTrash,

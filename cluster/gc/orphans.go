@@ -18,7 +18,7 @@ var errHalted = errors.New("the phase is over")
 //
 // Bytes that precede their upload's row are not accepted once a cycle has run (GC-1). A listed object therefore belongs
 // either to an upload in the view or can never be committed. It is garbage unless its upload is open or its key has a
-// row. It must also be older than Config.OrphanAge.
+// row. It must also be older than Config.OrphanAge, and be sealed or released (GC-11).
 func (r *cycleRun) runOrphans(ctx context.Context) error {
 	original, resumeAt := r.Collector, r.loadCursor().Region
 	defer func() { r.Collector = original }()
@@ -84,9 +84,13 @@ func (r *cycleRun) sweepOrphanObjects(ctx context.Context, at cursor) error {
 	epoch := at.Epoch
 	err := forEachPage(ctx, r.limits.page, r.listObjects(epoch, string(at.Key)), func(listed []blobs.Object) error {
 		at.Key = []byte(listed[len(listed)-1].Key)
-		orphans, err := r.filterOrphanObjects(ctx, r.viewInCycle, epoch, listed)
+		orphans, leftovers, err := findOrphans(ctx, r.Collector, r.viewInCycle, epoch, listed, objectEntry)
 		if err != nil {
 			return callbackError{err}
+		}
+		for _, o := range leftovers {
+			r.count.LeftoverKeys++
+			r.count.LeftoverBytes += o.Size
 		}
 		return wrapCallbackError(r.deleteOrphanPage(ctx, at, orphans))
 	})
@@ -168,13 +172,16 @@ func (r *cycleRun) deleteOrphanBatch(ctx context.Context, orphans []blobs.Object
 // sweepOrphanMultiparts aborts the multipart uploads of an epoch that can no longer be completed. Some stores list none.
 func (r *cycleRun) sweepOrphanMultiparts(ctx context.Context, epoch string) error {
 	at := cursor{Epoch: epoch, Multiparts: true}
+	kept := 0
 	err := forEachPage(ctx, r.limits.page, r.listMultiparts(epoch), func(listed []blobs.Multipart) error {
-		orphans, err := r.filterOrphanMultiparts(ctx, r.viewInCycle, epoch, listed)
+		orphans, leftovers, err := findOrphans(ctx, r.Collector, r.viewInCycle, epoch, listed, multipartEntry)
 		if err != nil {
 			return callbackError{err}
 		}
+		kept += len(leftovers)
 		return wrapCallbackError(r.abortOrphans(ctx, at, orphans))
 	})
+	r.count.LeftoverKeys += int64(kept) // Only now, because the next leader would repeat this listing.
 	return r.handleListError(ctx, "list multipart uploads of epoch "+epoch, err)
 }
 

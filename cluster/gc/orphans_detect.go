@@ -57,24 +57,42 @@ func (c *Collector) viewInCycle(ctx context.Context, fn func(*meta.View) error) 
 	})
 }
 
-// filterOrphanObjects returns the listed objects that may be deleted.
-func (c *Collector) filterOrphanObjects(
-	ctx context.Context, view viewer, epoch string, listed []blobs.Object,
-) (orphans []blobs.Object, err error) {
+// findOrphans returns the listed orphans that may be deleted, and the leftovers, which must be kept. Multipart uploads under a key
+// that is marked for deletion are left to the sweep phase.
+func findOrphans[T blobs.Object | blobs.Multipart](
+	ctx context.Context, c *Collector, view viewer, epoch string, listed []T, entry func(string, T) listedEntry,
+) (orphans, leftovers []T, err error) {
 	cutoff := c.cfg.Now().Add(-c.cfg.OrphanAge)
 	err = view(ctx, func(v *meta.View) error {
-		for _, o := range listed {
-			orphan, err := c.isOrphan(v, listedEntry{epoch: epoch, key: o.Key, date: o.Modified}, cutoff)
+		for _, item := range listed {
+			s := entry(epoch, item)
+			orphan, err := c.isOrphan(v, s, cutoff)
 			if err != nil {
 				return err
 			}
-			if orphan {
-				orphans = append(orphans, o)
+			if !orphan {
+				continue
+			}
+			switch leftover, err := c.isLeftover(v, s); {
+			case err != nil:
+				return err
+			case leftover:
+				leftovers = append(leftovers, item)
+			default:
+				orphans = append(orphans, item)
 			}
 		}
 		return nil
 	})
-	return orphans, err
+	return orphans, leftovers, err
+}
+
+func objectEntry(epoch string, o blobs.Object) listedEntry {
+	return listedEntry{epoch: epoch, key: o.Key, date: o.Modified}
+}
+
+func multipartEntry(epoch string, m blobs.Multipart) listedEntry {
+	return listedEntry{epoch: epoch, key: m.Key, date: m.Initiated, multipart: true}
 }
 
 // listedEntry is an object or multipart upload that was listed under an epoch's prefix.
@@ -107,25 +125,4 @@ func (c *Collector) isOrphan(v *meta.View, s listedEntry, cutoff time.Time) (boo
 		return true, nil
 	}
 	return err == nil && u.GetOutcome() != metav1.UploadOutcome_UPLOAD_OUTCOME_UNSPECIFIED, err
-}
-
-// filterOrphanMultiparts returns the listed multipart uploads that may be aborted. Uploads under a key that is marked for
-// deletion are left to the sweep phase.
-func (c *Collector) filterOrphanMultiparts(
-	ctx context.Context, view viewer, epoch string, listed []blobs.Multipart,
-) (orphans []blobs.Multipart, err error) {
-	cutoff := c.cfg.Now().Add(-c.cfg.OrphanAge)
-	err = view(ctx, func(v *meta.View) error {
-		for _, m := range listed {
-			orphan, err := c.isOrphan(v, listedEntry{epoch: epoch, key: m.Key, date: m.Initiated, multipart: true}, cutoff)
-			if err != nil {
-				return err
-			}
-			if orphan {
-				orphans = append(orphans, m)
-			}
-		}
-		return nil
-	})
-	return orphans, err
 }

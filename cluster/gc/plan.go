@@ -28,6 +28,8 @@ const (
 	DeleteOrphan What = "delete-orphan"
 	// AbortMultipart aborts a multipart upload that can no longer be completed.
 	AbortMultipart What = "abort-multipart"
+	// KeepLeftover keeps an orphaned object or multipart upload that another copy of the cluster may need.
+	KeepLeftover What = "keep-leftover"
 )
 
 // Item is one action that a cycle would take. Only the fields that apply to the action are set.
@@ -175,9 +177,14 @@ func keepReason(s meta.Stay, clock int64) string {
 
 func (p *planner) planOrphans(ctx context.Context, epoch string) error {
 	err := forEachPage(ctx, p.limits.page, p.listObjects(epoch, ""), func(listed []blobs.Object) error {
-		orphans, err := p.filterOrphanObjects(ctx, p.view, epoch, listed)
+		orphans, leftovers, err := findOrphans(ctx, p.Collector, p.view, epoch, listed, objectEntry)
 		if err != nil {
 			return err
+		}
+		for _, o := range leftovers {
+			if err := p.report(Item{What: KeepLeftover, Key: o.Key, Bytes: o.Size, Reason: p.orphanReason(o.Modified)}); err != nil {
+				return err
+			}
 		}
 		for _, o := range orphans {
 			item := Item{What: DeleteOrphan, Key: o.Key, Bytes: o.Size, Reason: p.orphanReason(o.Modified)}
@@ -191,9 +198,14 @@ func (p *planner) planOrphans(ctx context.Context, epoch string) error {
 		return err
 	}
 	return forEachPage(ctx, p.limits.page, p.listMultiparts(epoch), func(listed []blobs.Multipart) error {
-		orphans, err := p.filterOrphanMultiparts(ctx, p.view, epoch, listed)
+		orphans, leftovers, err := findOrphans(ctx, p.Collector, p.view, epoch, listed, multipartEntry)
 		if err != nil {
 			return err
+		}
+		for _, m := range leftovers {
+			if err := p.report(Item{What: KeepLeftover, Key: m.Key, MultipartID: m.ID, Reason: p.orphanReason(m.Initiated)}); err != nil {
+				return err
+			}
 		}
 		for _, m := range orphans {
 			item := Item{What: AbortMultipart, Key: m.Key, MultipartID: m.ID, Reason: p.orphanReason(m.Initiated)}

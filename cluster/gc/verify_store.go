@@ -200,7 +200,7 @@ func (w *verifier) checkOrphans(listed []blobs.Object, cycleStart *metav1.Stamp)
 		}
 		for _, o := range listed {
 			// Count orphans of any age.
-			orphan, err := w.isOrphan(v, listedEntry{epoch: system.GetEpoch(), key: o.Key, date: o.Modified}, o.Modified)
+			orphan, err := w.isOrphan(v, objectEntry(system.GetEpoch(), o), o.Modified)
 			if err != nil {
 				return err
 			}
@@ -235,11 +235,15 @@ func (w *verifier) checkOrphans(listed []blobs.Object, cycleStart *metav1.Stamp)
 }
 
 // wasDue reports whether a cycle that began at cycleStart should have deleted an orphan: by then, the orphan was old
-// enough and its upload had ended. The row of an ended upload expires one upload lifetime (in nanoseconds) after the end,
+// enough and no leftover, and its upload had ended. The row of an ended upload expires one upload lifetime (in nanoseconds) after the end,
 // which gives the time of the end. An upload without a row counts as ended.
 func (w *verifier) wasDue(v *meta.View, o blobs.Object, lifetime int64, cycleStart *metav1.Stamp) (bool, error) {
 	if cycleStart == nil || !o.Modified.Add(w.cfg.OrphanAge).Before(time.Unix(0, cycleStart.GetWallTime())) {
 		return false, nil
+	}
+	released, err := w.releasedAt(v, o.Key, o.Modified)
+	if err != nil || released == 0 || released > cycleStart.GetIndex() {
+		return false, err
 	}
 	name, _, err := blobs.ParseKey(o.Key)
 	if err != nil {

@@ -306,7 +306,8 @@ func TestVerifyIgnoresOrphansThatCycleHadToKeep(t *testing.T) {
 		w := newFixture(t)
 		u := w.open("library/a")
 		lost := *u
-		lost.name.Attempt = "lost"
+		lost.name.Attempt = newAttempt()
+		w.seal(lost.name)
 		w.write(&lost, []byte("abc"))
 		time.Sleep(time.Hour)
 		w.write(u, []byte("0123456789"))

@@ -28,6 +28,8 @@ type maintenance struct {
 	// swept and auditCopied are when these steps last succeeded in this term. approved is the approval that the sweep saw.
 	swept, auditCopied time.Time
 	approved           uint64
+	// comparedAt is the log index at which the last comparison of this term began.
+	comparedAt uint64
 	// requested is true for an operator's command. Its comparison records only the missing layers, which queued counts.
 	requested bool
 	queued    int
@@ -79,8 +81,10 @@ func (r *Replica) Compare(ctx context.Context) (uint64, error) {
 func (m *maintenance) run(ctx context.Context) error {
 	var row *metav1.Replica
 	var clock int64
+	var collection *metav1.Collection
 	err := m.view(ctx, meta.Read{Local: true}, func(v *meta.View) (err error) {
 		clock = v.ClusterTime()
+		collection, _ = v.Collection() // The next call returns the error.
 		row, err = v.Replica()
 		return err
 	})
@@ -91,6 +95,9 @@ func (m *maintenance) run(ctx context.Context) error {
 	switch {
 	case m.filled.Load() == 0:
 		err = m.compareFirst(ctx)
+	case collection.GetLeftoversReleased().GetIndex() > cmp.Or(m.comparedAt, row.GetCompared().GetIndex()):
+		m.swept = time.Time{}
+		err = m.compareLayers(ctx, "")
 	case row.GetComparedThrough() != "", clock-row.GetCompared().GetClusterTime() >= int64(interval):
 		err = m.compareLayers(ctx, row.GetComparedThrough())
 	}
@@ -121,6 +128,12 @@ func (m *maintenance) compareFirst(ctx context.Context) error {
 // compareLayers queues the live layers that the replica lacks, and the deletion of objects that the metadata does not know.
 // It starts after the given key of the primary store.
 func (m *maintenance) compareLayers(ctx context.Context, after string) error {
+	began, err := m.index(ctx)
+	if err != nil {
+		return err
+	}
+	leftovers := &metav1.Leftovers{}
+	isResumed := after != ""
 	for more := true; more; {
 		var page []storedLayer
 		var err error
@@ -131,19 +144,29 @@ func (m *maintenance) compareLayers(ctx context.Context, after string) error {
 		if more {
 			through = page[len(page)-1].key
 		}
-		missing, err := m.confirmMissing(ctx, func() ([]string, error) { return m.compareListing(ctx, page, after, through) })
+		var kept metav1.Leftovers
+		missing, err := m.confirmMissing(ctx, func() ([]string, error) {
+			kept.Reset()
+			return m.compareListing(ctx, page, after, through, &kept)
+		})
 		if err == nil {
 			err = m.queueMissing(ctx, m.cfg.PrimaryName, missing, through)
 		}
 		if err != nil {
 			return err
 		}
+		leftovers.Keys += kept.GetKeys()
+		leftovers.Bytes += kept.GetBytes()
 		after = through
 	}
 	if err := m.compareImported(ctx); err != nil || m.requested {
 		return err
 	}
-	return m.note(ctx, &metav1.NoteReplica{Compared: true})
+	note := &metav1.NoteReplica{Compared: true}
+	if !isResumed {
+		m.comparedAt, note.LeftoverObjects = began, leftovers
+	}
+	return m.note(ctx, note)
 }
 
 // storedLayer is a storage key in the metadata. size is -1 unless the key is live and its layer is not lost.
@@ -177,13 +200,16 @@ func (m *maintenance) readLayers(ctx context.Context, store, after string) (page
 	return page, more, err
 }
 
-// compareListing lists the replica's keys in the range (after, through], and returns the layers of page that it lacks.
-func (m *maintenance) compareListing(ctx context.Context, page []storedLayer, after, through string) (missing []string, err error) {
+// compareListing lists the replica's keys in the range (after, through], and returns the layers of page that it lacks. It
+// counts the leftovers in the range.
+func (m *maintenance) compareListing(
+	ctx context.Context, page []storedLayer, after, through string, leftovers *metav1.Leftovers,
+) (missing []string, err error) {
 	sizes := make(map[string]int64, len(page))
 	for _, l := range page {
 		sizes[l.key] = l.size
 	}
-	unknown := unknownObjects{term: m.term}
+	unknown := unknownObjects{term: m.term, leftovers: leftovers}
 	for o, err := range m.cfg.Replica.Blobs.List(ctx, "", after) {
 		if err != nil {
 			return nil, err
@@ -209,7 +235,7 @@ func (m *maintenance) compareListing(ctx context.Context, page []storedLayer, af
 	return missing, unknown.flush(ctx)
 }
 
-// isOwnKey reports whether this cluster or a predecessor has written a key. Other objects in the replica are never deleted.
+// isOwnKey reports whether a key has the epoch of this cluster or of a predecessor. Other objects in the replica are never deleted.
 func (t *term) isOwnKey(key string) bool {
 	epoch, _, _ := strings.Cut(key, "/")
 	return epoch == t.system.GetEpoch() || strings.HasPrefix(key, meta.ImportedKeyPrefix+"sha") ||
@@ -336,10 +362,12 @@ func (m *maintenance) queueMissing(ctx context.Context, store string, keys []str
 	return m.note(ctx, note)
 }
 
-// unknownObjects collects objects of the replica that may be unknown to the metadata, and queues their deletion.
+// unknownObjects collects objects of the replica that may be unknown to the metadata, and queues their deletion unless they
+// are leftovers.
 type unknownObjects struct {
 	*term
-	objects []blobs.Object
+	objects   []blobs.Object
+	leftovers *metav1.Leftovers
 }
 
 func (u *unknownObjects) add(ctx context.Context, o blobs.Object) error {
@@ -357,12 +385,13 @@ func (u *unknownObjects) flush(ctx context.Context) error {
 	note := &metav1.NoteReplica{}
 	err := u.view(ctx, meta.Read{}, func(v *meta.View) error {
 		for _, o := range u.objects {
-			queued, queueErr := v.AwaitsReplicaDeletion(o.Key)
-			known, err := u.isKnown(v, o.Key)
-			if err = errors.Join(queueErr, err); err != nil {
+			switch recorded, leftover, err := u.classify(v, o.Key, o.Modified); {
+			case err != nil:
 				return err
-			}
-			if !queued && !known {
+			case leftover:
+				u.leftovers.Keys++
+				u.leftovers.Bytes += o.Size
+			case !recorded:
 				note.Unknown = append(note.Unknown, &metav1.ReplicaDeletion{Key: o.Key, Size: o.Size})
 			}
 		}
@@ -373,6 +402,24 @@ func (u *unknownObjects) flush(ctx context.Context) error {
 		return err
 	}
 	return u.note(ctx, note)
+}
+
+// classify reports whether the metadata records a key of the replica, and otherwise whether it is a leftover that another copy of
+// the cluster may need (GC-11).
+func (r *Replica) classify(v *meta.View, key string, written time.Time) (recorded, leftover bool, err error) {
+	queued, queueErr := v.AwaitsReplicaDeletion(key)
+	known, err := r.isKnown(v, key)
+	if err = errors.Join(queueErr, err); err != nil || queued || known {
+		return true, false, err
+	}
+	if strings.HasPrefix(key, auditPrefix) { // Segments expire by their age (REPLICA-11).
+		return false, false, nil
+	}
+	collection, _ := v.Collection() // The next call returns the error.
+	now := time.Now()
+	released, err := v.OrphanRelease(key, cmp.Or(written, now).UnixNano(), now.UnixNano())
+	epoch, _, _ := strings.Cut(key, "/")
+	return false, released == 0 && !slices.Contains(collection.GetForgotten(), epoch), err
 }
 
 // isKnown reports whether the metadata still lists the layer that the replica holds under key.

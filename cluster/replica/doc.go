@@ -15,7 +15,7 @@
 //   - REPLICA-2: a layer is deleted from the replica only after the primary store has deleted it, and after all backups that
 //     need it have been deleted from the replica. Backups are kept for at least [Config.KeepFor], and the backup
 //     of the last complete moment is kept, unless an operator calls [Replica.Prune].
-//     Objects that another program has written are never deleted.
+//     Objects that another program has written are never deleted. Other unknown objects must be sealed or released (GC-11).
 //   - REPLICA-3: an unusually large share of the layers is deleted only after an operator has approved it.
 //   - REPLICA-4: nothing is copied or deleted unless the marker was recently seen to name this cluster, and the replica
 //     was seen not to be a primary store. A restored or recovered cluster takes the marker only at an operator's request, and

@@ -41,13 +41,12 @@ func (m *maintenance) copyMissingBackups(ctx context.Context, position backup.Co
 }
 
 func (m *maintenance) deleteExpired(ctx context.Context, limit uint64) error {
-	var approved uint64
-	err := m.view(ctx, meta.Read{}, func(v *meta.View) error {
+	var row *metav1.Replica
+	err := m.view(ctx, meta.Read{}, func(v *meta.View) (err error) {
 		if index, found, _ := v.OldestRestorable(); found { // The next call returns the error.
 			limit = min(limit, index)
 		}
-		row, err := v.Replica()
-		approved = row.GetApprovedThrough()
+		row, err = v.Replica()
 		return err
 	})
 	if err != nil {
@@ -61,7 +60,7 @@ func (m *maintenance) deleteExpired(ctx context.Context, limit uint64) error {
 	if err != nil || oldest == 0 {
 		return err
 	}
-	held, err := m.needsApproval(ctx, approved, oldest)
+	held, err := m.needsApproval(ctx, row.GetApprovedThrough(), oldest)
 	if err != nil {
 		return err
 	}
@@ -83,7 +82,7 @@ func (m *maintenance) deleteExpired(ctx context.Context, limit uint64) error {
 	if err := m.backups.Expire(ctx, oldest, predecessors); err != nil {
 		return err
 	}
-	return errors.Join(m.eachExpired(ctx, oldest, m.deleteObjects), m.abortMultiparts(ctx))
+	return errors.Join(m.eachExpired(ctx, oldest, m.deleteObjects), m.abortMultiparts(ctx, row.GetLeftoverMultiparts()))
 }
 
 // checkMayDelete returns nil if this cluster owns both stores (REPLICA-4). It reads the marker again, because a process may
@@ -243,15 +242,32 @@ func (m *maintenance) deleteObjects(ctx context.Context, page []*metav1.ReplicaD
 	return m.note(ctx, note)
 }
 
-// abortMultiparts aborts the copies that killed nodes have left unfinished.
-func (m *maintenance) abortMultiparts(ctx context.Context) error {
+// abortMultiparts aborts the copies that killed nodes have left unfinished, and counts the leftovers among them.
+func (m *maintenance) abortMultiparts(ctx context.Context, reported *metav1.Leftovers) error {
+	kept := &metav1.Leftovers{}
 	for upload, err := range m.cfg.Replica.Blobs.ListMultiparts(ctx, "") {
 		if err == nil && m.isOwnKey(upload.Key) && time.Since(upload.Initiated) > multipartAge {
-			err = m.cfg.Replica.Blobs.AbortMultipart(ctx, upload.Key, upload.ID)
+			err = m.abortOrCount(ctx, upload, kept)
 		}
 		if err != nil {
 			return fmt.Errorf("abort unfinished copies: %w", err)
 		}
 	}
-	return nil
+	if kept.GetKeys() == reported.GetKeys() {
+		return nil
+	}
+	return m.note(ctx, &metav1.NoteReplica{LeftoverMultiparts: kept})
+}
+
+func (m *maintenance) abortOrCount(ctx context.Context, upload blobs.Multipart, kept *metav1.Leftovers) error {
+	var leftover bool
+	err := m.view(ctx, meta.Read{}, func(v *meta.View) (err error) {
+		_, leftover, err = m.classify(v, upload.Key, upload.Initiated)
+		return err
+	})
+	if err != nil || leftover {
+		kept.Keys++
+		return err
+	}
+	return m.cfg.Replica.Blobs.AbortMultipart(ctx, upload.Key, upload.ID)
 }

@@ -67,7 +67,9 @@ func TestOnlyTheClustersOwnUnknownObjectsExpire(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *testCluster) {
 		c.push(10)
 		own, foreign := newLayer(1), newLayer(1)
-		own.Key, foreign.Key = "e0/leftover/a", "photos/2020/a"
+		own.Key, foreign.Key = "e0/orphan/abn1n", "photos/2020/a"
+		c.must(`raise_version {version: 12}`)
+		c.must(`seal_batch {batch: "ab" through: 1}`)
 		c.write(c.replica.Store, own.Key, own.content)
 		c.write(c.replica.Store, foreign.Key, foreign.content)
 		c.lead()
@@ -225,8 +227,10 @@ func TestRestoredClustersCompareTheReplicaAndExpireTheirPredecessors(t *testing.
 			c.expectComplete(3 * untilCopied)
 			point = c.status().Complete.Index
 		}
-		c.expectCopies(true, abandoned)
 		c.expectComplete(untilExpired)
+		c.expectCopies(true, abandoned)
+		c.must(`request_cycle {forget_epochs: "e0"}`)
+		c.expectComplete(testKeepFor + untilExpired)
 		c.expectCopies(false, abandoned)
 		if left := append(c.snapshots("c0"), c.snapshots("c1")...); len(left) > 0 {
 			t.Errorf("the predecessors' snapshots have not expired: %v", left)

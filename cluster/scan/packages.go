@@ -102,7 +102,9 @@ func (p *pipeline) storePackages(ctx context.Context, image meta.Digest, list []
 	}
 	put := &metav1.PutPackageList{Image: image.Bytes(), Scanner: p.Name, Digest: d.Bytes(), Size: int64(len(list))}
 	if p.lacks(ctx, blob) {
-		name := blobs.Name{Epoch: epoch, Upload: job.NewID(), Attempt: job.NewID()}
+		attempt, end := p.Attempts.Begin()
+		defer end()
+		name := blobs.Name{Epoch: epoch, Upload: job.NewID(), Attempt: attempt}
 		put.Upload = name.Upload
 		if put.Key, err = p.upload(ctx, name, list); err != nil {
 			return fmt.Errorf("store the package list: %w", err)

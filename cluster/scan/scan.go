@@ -90,6 +90,8 @@ type Config struct {
 	Store     blobs.Store
 	StoreName string
 	Admit     func(context.Context) error
+	// Attempts names new storage keys. It may be nil.
+	Attempts blobs.Attempts
 	// Replicate copies new objects to other regions as required, and returns the IDs of the stores that have them. It may be nil.
 	Replicate func(context.Context, ...*metav1.CopiedBlob) ([]uint64, error)
 	// Cache fetches the missing content of images in pull-through caches.

@@ -136,7 +136,9 @@ func (b *batch) repairImported(ctx context.Context, l meta.ScrubLayer) error {
 	} else if fault != paced.Intact {
 		return cmp.Or(unmounted, replica.ErrNoCopy)
 	}
-	name := blobs.Name{Epoch: b.epoch, Upload: job.NewID(), Attempt: job.NewID()}
+	attempt, end := b.cfg.Attempts.Begin()
+	defer end()
+	name := blobs.Name{Epoch: b.epoch, Upload: job.NewID(), Attempt: attempt}
 	open := &metav1.OpenCopies{Id: name.Upload, Store: b.cfg.PrimaryName}
 	if err := b.propose(ctx, &metav1.Command{Kind: &metav1.Command_OpenCopies{OpenCopies: open}}); err != nil {
 		return fmt.Errorf("open an upload: %w", err)

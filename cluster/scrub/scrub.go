@@ -55,6 +55,8 @@ type Config struct {
 	Imported    func(name string) (blobs.Source, error)
 	// Admit returns an error while this node's primary store is known not to be the cluster's. It sends no request.
 	Admit func(context.Context) error
+	// Attempts names new storage keys. It may be nil.
+	Attempts blobs.Attempts
 	// Probe is called after a layer has failed. It returns an error if the layer's store is unavailable or the wrong one.
 	// MayBeLost returns an error if an object that this node finds missing or damaged must not be marked as lost.
 	Probe, MayBeLost func(ctx context.Context, store, key string, size int64) error

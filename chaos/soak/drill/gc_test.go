@@ -176,7 +176,7 @@ func (c *gcDriver) cleanUp(b harness.Inventory, m *gcLoad) {
 	began, rounds, n := time.Now(), 0, c.d.Nodes[0]
 	harness.Eventually(c.t, 2*time.Minute, "the bucket to hold only referenced blobs", func() error {
 		rounds++
-		_, err := n.CLI("gc", "run", "--wait")
+		_, err := n.CLI("gc", "run", "--wait", "--delete-leftovers", "--yes")
 		return errors.Join(err, harness.CheckContents(ctx, b, m.needed()))
 	})
 	c.t.Logf("%d live images reference %d blobs; the bucket holds only these blobs %v and %d cycles after the load",

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/pontoon-registry/pontoon/api/words"
+	"github.com/pontoon-registry/pontoon/cluster/gc"
 	"github.com/pontoon-registry/pontoon/cmd/verb"
 	"github.com/pontoon-registry/pontoon/meta/units"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
@@ -21,9 +22,13 @@ import (
 // gcRunOptions holds the flags of `gc run`.
 type gcRunOptions struct {
 	deleteFlags
-	wait         bool
-	expireBefore string
+	wait            bool
+	expireBefore    string
+	deleteLeftovers bool
 }
+
+const leftoverWarning = "If another copy of this cluster, such as a clone or a newer disk snapshot, has used the same storage, the\n" +
+	"layers that were pushed only to that copy are LOST PERMANENTLY. `pontoon gc run --dry-run` lists the leftovers."
 
 func newGCRun(a *app) *cobra.Command {
 	var opts gcRunOptions
@@ -34,7 +39,9 @@ func newGCRun(a *app) *cobra.Command {
 			"--dry-run lists what a cycle would collect now, with the reason for each object.\n\n" +
 			"--expire-backups-before frees space sooner. It expires older backups, so that layers that only those backups need\n" +
 			"can be deleted. The command lists the affected backups and asks for confirmation. Backups on hold are kept, and\n" +
-			"gc.delay still applies.",
+			"gc.delay still applies.\n\n" +
+			"--delete-leftovers also deletes unknown objects that this cluster cannot prove to be its own, for example after a\n" +
+			"crash. It covers all stores, but no object that is written later. The command asks for confirmation.\n" + leftoverWarning,
 		Example: "  pontoon gc run --dry-run\n  pontoon gc run --wait\n" +
 			"  pontoon gc run --expire-backups-before 72h --wait           # 72 hours ago; also now, 2026-11-20, RFC 3339",
 		Args: exactArgs(0),
@@ -44,7 +51,8 @@ func newGCRun(a *app) *cobra.Command {
 	cmd.Flags().StringVar(&opts.expireBefore, "expire-backups-before", "",
 		"expire backups older than this `TIME` (local unless it has a time zone) or age")
 	flagAlias(cmd, "give-up-restore-before", "expire-backups-before")
-	cmd.Flags().BoolVarP(&opts.yes, "yes", "y", false, "expire backups without asking for confirmation")
+	cmd.Flags().BoolVar(&opts.deleteLeftovers, "delete-leftovers", false, "also delete the existing leftovers")
+	cmd.Flags().BoolVarP(&opts.yes, "yes", "y", false, "expire backups and delete leftovers without asking for confirmation")
 	cmd.Flags().BoolVar(&opts.dryRun, "dry-run", false, "list what would be collected, without changing anything")
 	return cmd
 }
@@ -52,6 +60,9 @@ func newGCRun(a *app) *cobra.Command {
 func (a *app) runGC(cmd *cobra.Command, opts gcRunOptions) error {
 	if opts.wait && opts.dryRun {
 		return usageErrorf(cmd, "--wait cannot be combined with --dry-run")
+	}
+	if opts.deleteLeftovers && opts.dryRun {
+		return usageErrorf(cmd, "--delete-leftovers cannot be combined with --dry-run, which alone lists the leftovers")
 	}
 	var before time.Time
 	if cmd.Flags().Changed("expire-backups-before") {
@@ -61,6 +72,11 @@ func (a *app) runGC(cmd *cobra.Command, opts gcRunOptions) error {
 		}
 		warnIfMinutes(a.err, "expire-backups-before", opts.expireBefore)
 	}
+	if opts.deleteLeftovers {
+		if err := a.confirmDelete(cmd, opts.deleteFlags, "This deletes the leftovers in all stores.\n"+leftoverWarning+"\n"); err != nil {
+			return err
+		}
+	}
 	if !before.IsZero() {
 		if err := a.expireBackups(cmd, opts, before); err != nil {
 			return err
@@ -69,7 +85,7 @@ func (a *app) runGC(cmd *cobra.Command, opts gcRunOptions) error {
 	if opts.dryRun {
 		return a.showGCPlan(cmd.Context())
 	}
-	err := a.runGCCycle(cmd.Context(), opts.wait)
+	err := a.runGCCycle(cmd.Context(), opts.wait, opts.deleteLeftovers)
 	if opts.wait && exitCode(err) == exitConflict { // A cycle that an outdated cluster rejects is incomplete too.
 		return &exitError{exitFailure, err}
 	}
@@ -177,6 +193,12 @@ func writeGCPlan(w io.Writer, m *adminv1.PlanCycleResponse) error {
 			}
 		}
 	}
+	if t := totals[string(gc.KeepLeftover)]; t != nil {
+		_, err := fmt.Fprintf(w, "sum of %-15s %d, %s: %s\n", gc.KeepLeftover, t.GetCount(), units.Bytes(t.GetBytes()), gc.LeftoverAdvice)
+		if err != nil {
+			return err
+		}
+	}
 	if len(totals) == 0 {
 		_, err := fmt.Fprintln(w, "nothing to collect")
 		return err
@@ -189,7 +211,7 @@ func writeGCPlan(w io.Writer, m *adminv1.PlanCycleResponse) error {
 }
 
 // runGCCycle requests a cycle. If wait is set, it waits until the cycle ends.
-func (a *app) runGCCycle(ctx context.Context, wait bool) error {
+func (a *app) runGCCycle(ctx context.Context, wait, deleteLeftovers bool) error {
 	s, err := a.gcStatus(ctx, false)
 	if err != nil {
 		return err
@@ -197,7 +219,7 @@ func (a *app) runGCCycle(ctx context.Context, wait bool) error {
 	if !s.GetEnabled() {
 		_, _ = fmt.Fprintln(a.err, "gc.enabled is false on this node: if it is also false on the leader, no cycle will start")
 	}
-	req := &adminv1.RunCycleRequest{Wait: wait}
+	req := &adminv1.RunCycleRequest{Wait: wait, DeleteLeftovers: deleteLeftovers}
 	var last *adminv1.RunCycleResponse
 	p := a.startProgress()
 	err = stream(ctx, a, collectionService.withTimeout(noTimeout), collectionClient.RunCycle, req, func(m *adminv1.RunCycleResponse) error {

@@ -57,6 +57,7 @@ var table = map[string]kind{
 	"region-backups":  {"Copies missing backups and audit records between regions", checkStore, storage},
 	"backup-key":      {"Checks that the node's key decrypts the backups", "check backup.encryption.identityfile", storage},
 	"gc":              {"Deletes unreferenced layers", "see `pontoon gc status`, fix the cause, and run `pontoon gc run`", warns},
+	"gc-seal":         {"Records ended writes, so that their orphans can be deleted", "see `pontoon status`", warns},
 	"imported-stores": {"Checks the imported stores", checkImports, storage},
 	"layer-cache":     {"Maintains the node's layer cache", "check the permissions and free space of the cache directory", warns},
 	"region-fill":     {"Fills, refills and removes regional stores", checkRegionStores, storage},

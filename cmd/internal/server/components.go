@@ -38,6 +38,7 @@ func (r *registry) components() []component {
 			r.addNodeJob(untilShutdown, "standby-join", r.watchOwnCluster)
 		}},
 		{onMember, r.checkStore, nil},
+		{onMember, r.openBatch, func() { r.addNodeJob(untilShutdown, "gc-seal", r.runSeals) }},
 		{onMember, r.openLegacyStores, func() { r.addNodeJob(untilShutdown, "imported-stores", r.legacyStores.Run) }},
 
 		// Jobs that need only storage and Raft.

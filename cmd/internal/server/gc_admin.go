@@ -293,6 +293,8 @@ func (g *garbageCollection) howToFree(holder gc.Holder) string {
 		return "freed when the backups expire (backup.keep, backup.keepfor), or sooner with `pontoon gc run --expire-backups-before TIME`"
 	case gc.HeldEpoch:
 		return "run `pontoon gc take-ownership --delete-epoch EPOCH` if that cluster is permanently gone"
+	case gc.HeldLeftover:
+		return gc.LeftoverAdvice
 	case gc.HeldSnapshot:
 		return "backup.keep and backup.keepfor set how many are kept"
 	}

@@ -21,6 +21,7 @@ func (r *registry) openLegacyStores(context.Context) error {
 		Stores:    r.store.legacy.Stores,
 		Own:       r.store.blobs,
 		OwnName:   r.store.name,
+		Attempts:  r.batch.Begin,
 		Node:      r.cfg.Cluster.NodeName,
 		Log:       r.log,
 		Admit:     func(ctx context.Context) error { return r.storeIdentity.Admit(ctx) },

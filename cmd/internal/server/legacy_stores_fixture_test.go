@@ -28,6 +28,7 @@ import (
 	"github.com/pontoon-registry/pontoon/cluster/adopted"
 	"github.com/pontoon-registry/pontoon/cluster/gc"
 	"github.com/pontoon-registry/pontoon/cmd/config"
+	"github.com/pontoon-registry/pontoon/cmd/internal/seal"
 	"github.com/pontoon-registry/pontoon/meta"
 	"github.com/pontoon-registry/pontoon/meta/kv"
 	"github.com/pontoon-registry/pontoon/meta/policy"
@@ -52,6 +53,7 @@ type legacyCluster struct {
 
 // legacyNode holds one node's legacy stores and registry handler, connected as in the program.
 type legacyNode struct {
+	batch *seal.Batch
 	*adopted.Stores
 	name    string
 	handler *oci.Handler
@@ -121,8 +123,10 @@ func (w *legacyCluster) addNode(name, stores string, links bool) *legacyNode {
 	opened, err := OpenLegacyStores(w.t.Context(), c.Stores, own, func(string) StoreWatcher { return nopStoreWatcher{} })
 	must(w.t, err)
 	n := &legacyNode{name: name}
+	n.batch = seal.NewBatch(w)
 	n.Stores = adopted.New(adopted.Config{
-		Ledger: w, Stores: opened.Stores, Own: w.faulty, OwnName: config.OwnStore, Node: name, Log: slog.New(slog.DiscardHandler),
+		Attempts: n.batch.Begin,
+		Ledger:   w, Stores: opened.Stores, Own: w.faulty, OwnName: config.OwnStore, Node: name, Log: slog.New(slog.DiscardHandler),
 		Admit: func(context.Context) error { return nil },
 		Peers: func(context.Context) (peers []adopted.Peer) {
 			for _, other := range w.nodes {

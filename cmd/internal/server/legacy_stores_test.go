@@ -247,6 +247,9 @@ func TestMigrationSurvivesGCAndLeaderFailure(t *testing.T) {
 
 		w.beforePropose = func(c *metav1.Command) error {
 			if c.GetCommitCopies() != nil { // the copies exist, and look old to the orphan sweep
+				if err := a.batch.Seal(t.Context()); err != nil {
+					t.Error(err)
+				}
 				w.push(a, "pushed")
 				w.cycle(a)
 			}

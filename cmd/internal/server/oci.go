@@ -27,6 +27,7 @@ func (r *registry) openLayers(context.Context) error {
 	c := &r.ociConfig
 	c.Store, c.Adopted = r.clientStore, importedStores{r}
 	c.Regions = r.regionsForPush()
+	c.Attempts = r.batch.Begin
 	c.Owned, c.Admit, c.Elsewhere = r.gc.checkCanMarkLost, r.storeIdentity.Admit, r.checkNotElsewhere
 	r.configureRegionalPulls(c)
 	if err := r.openCache(c); err != nil {

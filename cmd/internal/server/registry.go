@@ -35,6 +35,7 @@ import (
 	"github.com/pontoon-registry/pontoon/cmd/internal/p2p/agentapi"
 	"github.com/pontoon-registry/pontoon/cmd/internal/p2p/fleet"
 	"github.com/pontoon-registry/pontoon/cmd/internal/pkgindex"
+	"github.com/pontoon-registry/pontoon/cmd/internal/seal"
 	"github.com/pontoon-registry/pontoon/cmd/internal/userkeys"
 	"github.com/pontoon-registry/pontoon/meta"
 	"github.com/pontoon-registry/pontoon/meta/health"
@@ -73,6 +74,7 @@ type registry struct {
 	regionStores  map[string]*store   // by region, including store; nil without regional settings
 	regions       *replica.Regions    // nil without regional settings
 	cache         *cache.Cache
+	batch         *seal.Batch // names the storage keys that this process writes
 
 	// Features.
 	acme      *acme.Keeper

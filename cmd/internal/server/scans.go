@@ -23,6 +23,7 @@ func (r *registry) openScans(context.Context) error {
 	c.Token, c.User, c.Authority = r.auth.ScannerToken, auth.ScannerUser, r.trust.PublicCA
 	c.Cache, c.Replicate = r.proxy, r.replicateUncommitted
 	c.Store, c.StoreName, c.Admit = r.clientStore, r.store.name, r.storeIdentity.Admit
+	c.Attempts = r.batch.Begin
 	if r.cfg.ScansNeedCertificate() {
 		c.Loopback = http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
 			r.server.ServeHTTP(w, req) // The server is created later.

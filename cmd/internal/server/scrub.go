@@ -44,7 +44,7 @@ func (r *registry) runScrub(ctx context.Context, a roleAssignment, regions scrub
 	primary, second := r.roles.stores[a.primary], r.roles.stores[1-a.primary]
 	c := scrub.Config{
 		Ledger: r.ledger, Schedule: r.scrubSchedule(), BytesPerSecond: r.cfg.Scrub.Bandwidth,
-		Primary: primary.blobs, PrimaryName: primary.name, Imported: r.legacyStores.Source,
+		Primary: primary.blobs, PrimaryName: primary.name, Imported: r.legacyStores.Source, Attempts: r.batch.Begin,
 		Admit: r.admitScrub, Probe: r.probeLayerStore, MayBeLost: r.checkMayBeLost, Regions: regions, Log: r.log,
 	}
 	if second != nil {

@@ -67,9 +67,10 @@ func (r *registry) run(ctx context.Context) error {
 	close(drained)
 	//  2. Transfer leadership while Raft still runs. That avoids an election, so writes pause only for milliseconds.
 	r.stepDown(uncanceled)
-	//  3. Commit the last pull counts through the current leader, and stop filling the cache.
+	//  3. Commit the last pull counts and the last seal through the current leader, and stop filling the cache.
 	stopRequestJobs()
 	err = errors.Join(err, requestJobs.Wait())
+	r.sealLastWrites(uncanceled)
 	//  4. No client is served any more. If this node is leaving the cluster, the current leader removes it.
 	err = errors.Join(err, r.leaveIfRequested(uncanceled))
 	//  5. Close the admin socket. It was kept open so that operators can watch the drain and get the result of leaving.
