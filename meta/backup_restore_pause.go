@@ -62,11 +62,13 @@ func paused(system *metav1.System) bool {
 	return system.GetRecovered().GetPaused() || (system.GetRestored().GetPaused() && system.GetVersion() >= versionOfExternalAuth)
 }
 
-// resumeOutdated ends both kinds of pause, and starts a new incarnation with the same members.
+// resumeOutdated ends both kinds of pause, and starts a new incarnation with the same members. From version 12 on, it
+// also starts one without a pause, which dismisses the other copies of the cluster.
 func (t *change) resumeOutdated(c *metav1.ResumeWebhooks) (*metav1.Result, error) {
 	all := t.freezes(policy.Everything)
 	i := slices.IndexFunc(all, func(f *metav1.Freeze) bool { return isOutdatedFreeze(f, t.system) })
-	if i < 0 {
+	dismisses := t.system.GetVersion() >= versionOfScaling && c.GetIncarnation() > t.system.GetIncarnation()
+	if i < 0 && !dismisses {
 		return countResult(0, false), nil
 	}
 	if c.GetIncarnation() <= t.system.GetIncarnation() {
@@ -76,7 +78,9 @@ func (t *change) resumeOutdated(c *metav1.ResumeWebhooks) (*metav1.Result, error
 	if err := checkName(metav1.Noun_NOUN_CLUSTER, "life", c.GetLife()); err != nil {
 		return nil, err
 	}
-	t.putFreezes(policy.Everything, slices.Delete(all, i, i+1))
+	if i >= 0 {
+		t.putFreezes(policy.Everything, slices.Delete(all, i, i+1))
+	}
 	row := proto.CloneOf(t.system)
 	row.MemberIncarnation = cmp.Or(row.GetMemberIncarnation(), row.GetIncarnation())
 	row.Incarnation, row.Life = c.GetIncarnation(), c.GetLife()

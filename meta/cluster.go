@@ -10,7 +10,7 @@ import (
 
 const (
 	rangeSystem     byte = 0x01 // -> System; name "fencing" -> FencingTokens
-	rangeClock      byte = 0x02 // (single row) -> Clock
+	rangeClock      byte = 0x02 // -> Clock; name "timelines" -> Timelines
 	rangeApplied    byte = 0x03 // (single row) -> Applied, outside the hash
 	rangeWitness    byte = 0x04 // (single row) -> Witness, outside the hash
 	rangeChain      byte = 0x05 // (single row) -> Chain, outside the hash

@@ -151,6 +151,7 @@ func (b *applyBatch) applyCommands(e LogEntry) ([]*metav1.Result, error) {
 		return nil, fmt.Errorf("entry format %d: %w", f, ErrFormat)
 	}
 	b.events = 0
+	before, changed := b.clock, uint64(0)
 	if err := b.advanceClock(&entry); err != nil {
 		return nil, err
 	}
@@ -167,14 +168,21 @@ func (b *applyBatch) applyCommands(e LogEntry) ([]*metav1.Result, error) {
 			return nil, fmt.Errorf("command %d: %w", i, err)
 		}
 		results[i] = r
+		changed = max(changed, b.txn.changed)
 	}
-	return results, nil
+	if b.system.GetVersion() < versionOfScaling {
+		return results, nil
+	}
+	return results, b.recordEntry(e, before, changed)
 }
 
 // advanceClock sets the cluster's clock from a log entry. Cluster time never goes backward (META-1).
 func (b *applyBatch) advanceClock(e *metav1.Entry) error {
 	clock := &metav1.Clock{ClusterTime: max(b.clock.GetClusterTime(), e.GetClusterTime()), WallTime: e.GetWallTime()}
 	b.clock = clock
+	if b.system.GetVersion() >= versionOfScaling {
+		return nil // recordEntry writes the row.
+	}
 	value, err := encoding.Marshal(clock)
 	if err != nil {
 		return err
@@ -238,6 +246,9 @@ func (b *applyBatch) execute(index uint64, n uint32, c *metav1.Command) (*metav1
 		return nil, err
 	case result == nil:
 		result = &metav1.Result{}
+	}
+	if len(t.buf.writes) > 0 && IsClientChange(c) {
+		t.changed = index
 	}
 	result.Index = index
 	from.storeResult(c, result)

@@ -53,7 +53,7 @@ const NewestVersion = 12
 //	10 push times of tags, retention of replaced images, restores into a reused name, except_tags,
 //	   fail-closed policies, attachments by repository, failed LDAP binds
 //	11 local users; revocations outlive their robot; corrections to projects, pull-through caches and duplicate layers
-//	12 a new incarnation raises the fencing tokens; a recovery pauses the cluster; seals and leftovers
+//	12 a new incarnation raises the fencing tokens; a recovery pauses the cluster; seals and leftovers; timelines
 const (
 	versionOfStart        = 1
 	versionOfRaises       = 2

@@ -35,6 +35,8 @@ type change struct {
 	rights policy.Rights
 	// verdicts is the registry-wide admission policy, or nil if none was set. It is never modified in place.
 	verdicts *metav1.VerdictPolicy
+	// changed is the log index that the command makes a client change, or 0.
+	changed uint64
 	// events counts the events that the log entry has written so far.
 	events uint32
 	// dryRun is true if the command is only tried in a View.
@@ -125,6 +127,7 @@ func (t *change) del(key []byte) {
 
 // reset discards the command's changes.
 func (t *change) reset(b *applyBatch) {
+	t.changed = 0
 	t.buf.reset()
 	t.events, t.decoder = b.events, b.decoder()
 	t.system, t.rules, t.verdicts = b.system, b.rules, b.verdicts

@@ -124,6 +124,8 @@
 //     rules that they already violate, and the repository leaves only rules that the user administers.
 //   - META-24: If moving a tag is protected under a former name, that protection applies under both names, even after the
 //     alias is removed.
+//   - META-25: From version 12 on, each term starts a timeline, so a copy of the cluster that is started gets its own. The
+//     timelines and the last client change show where two copies diverged, and which of them has changes that the other lacks.
 //   - GC-1: An upload is recorded before any of its data is stored. From version 10 on, its first save or commit may record
 //     it instead, if no garbage collection cycle has been running since before the data was stored.
 //   - GC-2: A commit requires its upload to be open, at the revision that the caller saw.

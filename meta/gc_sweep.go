@@ -69,6 +69,8 @@ func (t cycles) forgetKeys(c *metav1.ForgetKeys) (*metav1.Result, error) {
 			return nil, err
 		}
 		t.tx.del(objectKey(nil, c.GetStore(), key))
+		// A copy of the cluster from before the marking still refers to the object.
+		t.tx.changed = max(t.tx.changed, row.GetCondemned().GetIndex())
 		if wasNeverLive(row.GetCondemned()) {
 			t.tx.del(supersededKey(c.GetStore(), key))
 		}

@@ -21,7 +21,7 @@ type Sides interface {
 
 // resumePlanner is implemented by the Members of a node that can detect an outdated state.
 type resumePlanner interface {
-	// PlanResume returns the command that resumes an outdated cluster, and describes what that loses.
+	// PlanResume returns the command that discards the cluster's other histories and describes what that loses, or nil if it has none.
 	PlanResume(context.Context) (_ *metav1.ResumeWebhooks, loss string, err error)
 }
 
@@ -55,7 +55,7 @@ func (r resumeService) GetPause(ctx context.Context, _ *adminv1.GetPauseRequest)
 		out.Waiting, err = describePausedJobs(v.View)
 		return err
 	})
-	if err == nil && out.GetOutdated() != "" {
+	if err == nil {
 		_, out.Loss, err = r.planResume(ctx)
 	}
 	if err != nil || !out.GetPaused() || r.sides == nil {
@@ -107,7 +107,7 @@ func describePausedJobs(v *meta.View) (out []string, err error) {
 func (r resumeService) planResume(ctx context.Context) (_ *metav1.ResumeWebhooks, loss string, err error) {
 	planner, ok := r.members.(resumePlanner)
 	if !ok {
-		return nil, "", meta.Refuse(metav1.Kind_KIND_UNSUPPORTED, metav1.Noun_NOUN_CLUSTER, "this node cannot resume an outdated cluster")
+		return nil, "", nil
 	}
 	return planner.PlanResume(ctx)
 }
@@ -118,8 +118,8 @@ func (r resumeService) ResumeCluster(ctx context.Context, req *adminv1.ResumeClu
 		cause, _ = v.Outdated()
 		return nil
 	})
-	resume := &metav1.ResumeWebhooks{}
-	if err == nil && cause != "" {
+	var resume *metav1.ResumeWebhooks
+	if err == nil && (cause != "" || req.GetDiscardNewer()) {
 		resume, loss, err = r.planResume(ctx)
 	}
 	if err != nil {
@@ -130,6 +130,7 @@ func (r resumeService) ResumeCluster(ctx context.Context, req *adminv1.ResumeClu
 			"the cluster is outdated, and resuming it loses %s. `pontoon status` says how to avoid that. "+
 				"To accept the loss, run `pontoon cluster resume --discard-newer`", loss)
 	}
+	resume = cmp.Or(resume, &metav1.ResumeWebhooks{})
 	result, err := propose(ctx, r.ledger, &metav1.Command{Kind: &metav1.Command_ResumeWebhooks{ResumeWebhooks: resume}})
 	resumed := result.GetCount().GetRows() > 0
 	if node, ok := r.members.(replicaInheritor); ok && resumed {

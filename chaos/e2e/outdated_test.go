@@ -142,7 +142,7 @@ func TestARevertedSiteIsRestoredFromTheReplica(t *testing.T) {
 	d.restoreAsAdvised(second)
 }
 
-func TestARevertedNodeWithoutBackupsPausesAfterItsLogHasCaughtUp(t *testing.T) {
+func TestARevertedNodeWithChangesOfItsOwnReportsTwoHistories(t *testing.T) {
 	t.Parallel()
 	d := newRevertible(t, 1, "backup: {enabled: false}\n")
 	d.revert(func() {}, d.DataDir)
@@ -159,7 +159,9 @@ func TestARevertedNodeWithoutBackupsPausesAfterItsLogHasCaughtUp(t *testing.T) {
 	waitForFailingJob(d.n, "rollback-check")
 	harness.Must(t, os.Rename(d.store.Root+".unmounted", d.store.Root))
 	d.n.WaitReady()
-	d.expectPaused("its stores were used by a newer state")
+	d.n.WaitForOutput("two histories", "status")
+	d.n.PushSmall("app", "later")
+	d.expectRejected("", "gc", "run", "--wait")
 }
 
 func TestARevertedClusterIsProtectedAgainAfterResuming(t *testing.T) {

@@ -57,6 +57,8 @@ type Config struct {
 	// Owns returns nil if it can prove that no other running cluster has this cluster's identity (GC-9). Backups are
 	// never deleted without that proof. It is required if Archive is set.
 	Owns func(context.Context) error
+	// Copies lets backups continue after those of another copy of the cluster. If it is nil, such backups are an error.
+	Copies OtherCopies
 	// Schedule says when full snapshots are taken, in the syntax of package schedule and the node's time zone. The
 	// default is @daily.
 	Schedule string

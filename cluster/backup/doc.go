@@ -20,6 +20,8 @@
 //   - BACKUP-8: a snapshot appears in a [Directory] only after its layers are durable there, and is removed before them.
 //   - BACKUP-9: with a store in each region, every available store gets each object, and backups continue while any store is
 //     available. A store that is new or has returned gets the objects that it lacks ([Regional]).
+//   - BACKUP-10: after another copy of the cluster has written to the archive, the log continues beyond a gap, with a new full
+//     backup. That deletes nothing, and a restore of the latest state reads no object of the other copy.
 //
 // # Non-guarantees
 //

@@ -6,9 +6,13 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
+	"slices"
+
+	"google.golang.org/protobuf/proto"
 
 	"github.com/pontoon-registry/pontoon/blobs"
 	"github.com/pontoon-registry/pontoon/meta"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
 // maxNewerSegments limits the segments beyond the caller's index that LastPosition lists.
@@ -22,6 +26,11 @@ type Position struct {
 	Index uint64 `json:"index"`
 	// Entry is the entry's EntryHash, or empty if that is unknown.
 	Entry string `json:"entry,omitempty"`
+	// WallTime is the time of the last entry with commands up to Index, or 0 if that is unknown.
+	WallTime int64 `json:"wall_time,omitempty"`
+	// ChangedIndex and ChangedWallTime identify the last client change in the log segment that ends at Index, if it has one.
+	ChangedIndex    uint64 `json:"-"`
+	ChangedWallTime int64  `json:"-"`
 }
 
 // Compare orders positions by incarnation and index.
@@ -32,6 +41,15 @@ func (p Position) Compare(o Position) int {
 // EntryHash returns a value that differs between the entries that two copies of a cluster have logged at one index.
 func EntryHash(e meta.LogEntry) string {
 	return fmt.Sprintf("%d-%d-%x", e.Index, e.Term, sha256.Sum256(e.Data))
+}
+
+// DescribeEntry returns the wall time of an entry, or 0 if it has no commands, and whether it has a client change.
+func DescribeEntry(e meta.LogEntry) (wall int64, isChange bool) {
+	var entry metav1.Entry
+	if proto.Unmarshal(e.Data, &entry) != nil {
+		return 0, true
+	}
+	return entry.GetWallTime(), slices.ContainsFunc(entry.GetCommands(), meta.IsClientChange)
 }
 
 // OnlyTicks reports whether all entries are clock ticks or internal to Raft.
@@ -77,6 +95,13 @@ func (p *Position) readSegment(ctx context.Context, log *Log, listed Listed) err
 		return err
 	}
 	p.Life = s.Life
+	for _, e := range s.Entries {
+		wall, isChange := DescribeEntry(e)
+		p.WallTime = cmp.Or(wall, p.WallTime)
+		if isChange {
+			p.ChangedIndex, p.ChangedWallTime = e.Index, wall
+		}
+	}
 	if n := len(s.Entries); n > 0 && s.Entries[n-1].Index == p.Index {
 		p.Entry = EntryHash(s.Entries[n-1])
 	}
@@ -88,7 +113,7 @@ func (p *Position) readManifest(ctx context.Context, archive blobs.Archive, plac
 	if err != nil {
 		return err
 	}
-	p.Life = s.Manifest().Life
+	p.Life, p.WallTime = s.Manifest().Life, s.Manifest().WallTime
 	return s.Close()
 }
 

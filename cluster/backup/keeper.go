@@ -163,7 +163,7 @@ func (k *Keeper) isIdle(s *backupState) bool {
 			return false
 		}
 	}
-	return len(k.expiredBackups(s)) == 0 && (k.cfg.Archive == nil || k.dueReason(s, k.cfg.Now()) == "")
+	return len(k.expiredBackups(s)) == 0 && !k.hasForeignBackups() && (k.cfg.Archive == nil || k.dueReason(s, k.cfg.Now()) == "")
 }
 
 // retryState is the backoff of a step that has failed.

@@ -42,6 +42,8 @@ type shipper struct {
 	// headKnown is true once head has been determined. All entries up to head are archived.
 	headKnown bool
 	head      uint64
+	// checked is when head was determined.
+	checked time.Time
 	// waitingSince is when unarchived entries were first seen, and lastShipped is when the last segment was written.
 	waitingSince, lastShipped time.Time
 	// idleThrough is the applied index up to which all entries after head are clock ticks.
@@ -55,7 +57,7 @@ const errorLogInterval = time.Minute
 
 func (s *shipper) run(ctx context.Context) {
 	for pace.Wait(ctx, shipInterval) {
-		err := s.step(ctx)
+		err := s.stepBesideCopies(ctx)
 		s.k.report(ctx, StepLog, err, time.Now().Add(shipInterval))
 		s.reportLag()
 		if err == nil {

@@ -47,8 +47,12 @@ func (s *shipper) findHead(ctx context.Context) (ready bool, err error) {
 		if head, err = s.verifyLastSegment(ctx, all, head); err != nil {
 			return false, err
 		}
+		if err := s.verifyOverlaps(ctx, all, from); err != nil {
+			return false, err
+		}
 	}
-	s.headKnown, s.head, s.lastShipped = true, head, time.Now()
+	s.headKnown, s.head = true, head
+	s.lastShipped, s.checked = time.Now(), time.Now()
 	s.k.setLogFrom(from)
 	return true, nil
 }
@@ -96,21 +100,27 @@ func (s *shipper) verifyLastSegment(ctx context.Context, all []Listed, head uint
 			break // This is the longest segment that ends at head.
 		}
 	}
-	archived, err := OpenLog(s.k.cfg.Archive, s.clusterID, s.incarnation).Read(ctx, last)
+	err := s.verifySegment(ctx, last)
 	var damaged *FileError
 	if errors.As(err, &damaged) && !errors.Is(err, ErrOtherCluster) {
 		s.k.cfg.Logger.Error("the last segment of the archived log is damaged; archiving its entries again", "error", err)
 		return last.First - 1, nil
 	}
+	return head, err
+}
+
+// verifySegment returns ErrOtherCluster if a segment differs from this node's log.
+func (s *shipper) verifySegment(ctx context.Context, listed Listed) error {
+	archived, err := OpenLog(s.k.cfg.Archive, s.clusterID, s.incarnation).Read(ctx, listed)
 	if err != nil {
-		return 0, err
+		return err
 	}
 	entries, _, err := s.k.cfg.Log.Entries(archived.After, 2*segmentBytes)
 	if meta.KindOf(err) == metav1.Kind_KIND_UNKNOWN {
-		return head, nil // The entries are compacted, so they cannot be compared.
+		return nil // The entries are compacted, so they cannot be compared.
 	}
 	if err != nil {
-		return 0, err
+		return err
 	}
 	for n, e := range entries {
 		if e.Index > archived.Through {
@@ -118,5 +128,5 @@ func (s *shipper) verifyLastSegment(ctx context.Context, all []Listed, head uint
 			break
 		}
 	}
-	return head, s.checkSameEntries(last.Name, archived, entries)
+	return s.checkSameEntries(listed.Name, archived, entries)
 }

@@ -21,6 +21,9 @@ func (k *Keeper) fullStep(ctx context.Context, s *backupState) error {
 	if k.cfg.Archive == nil {
 		return nil
 	}
+	if k.cfg.Log == nil && k.hasForeignBackups() {
+		return k.supersede(ctx, 0)
+	}
 	openCount := 0
 	for _, b := range s.rows {
 		if b.GetPlace() != PlaceArchive || b.GetState() != metav1.BackupState_BACKUP_STATE_OPEN || s.isAbandoned(b) {

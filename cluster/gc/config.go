@@ -17,6 +17,9 @@ import (
 // from such a store (GC-9).
 var ErrNotOwner = errors.New("the store does not belong to this cluster")
 
+// ErrPostponed is returned by a Mark while another copy of the cluster may need the objects. It is no failure of a cycle.
+var ErrPostponed = errors.New("nothing is deleted for now")
+
 // Mark is the store's ownership marker, which must be checked before every delete (GC-9). It is unrelated to the mark phase.
 type Mark interface {
 	// Raise records that keys marked for deletion at or below the log index sweptThrough may be deleted from now on. A

@@ -192,7 +192,7 @@ func (r *cycleRun) recordTrouble(action string, err error) {
 		r.cfg.Log.Warn("garbage collection: some work is left for the next cycle",
 			"cycle", r.row.GetBegun().GetIndex(), "phase", r.row.GetPhase().String(), "what", action, "error", err)
 	}
-	if !errors.Is(err, ErrNotOwner) {
+	if !errors.Is(err, ErrNotOwner) && !errors.Is(err, ErrPostponed) {
 		r.failedCycle.Store(r.row.GetBegun().GetIndex())
 	}
 	r.troubled = true

@@ -74,6 +74,8 @@ func (r *cycleRun) requireOwnership(ctx context.Context) error {
 		return context.Cause(ctx)
 	case errors.Is(err, ErrNotOwner):
 		r.recordTrouble("skip deleting orphans (`pontoon gc take-ownership` takes ownership of the store)", err)
+	case errors.Is(err, ErrPostponed):
+		r.recordTrouble("postpone deletions", err)
 	default:
 		r.recordTrouble("read the ownership marker", err)
 	}

@@ -225,7 +225,7 @@ func (s *sweeper) raiseMarker(ctx context.Context, due []meta.CondemnedKey) erro
 	case errors.Is(err, ErrNotOwner):
 		s.recordTrouble("skip all deletions (`pontoon gc take-ownership` takes ownership of the store)", err)
 		s.halted, s.notOwner = true, true
-	case errors.Is(err, errCutOff):
+	case errors.Is(err, errCutOff), errors.Is(err, ErrPostponed):
 		s.recordTrouble("postpone deletions", err)
 		s.halted = true
 	case err != nil:

@@ -28,7 +28,8 @@ func newClusterResume(a *app) *cobra.Command {
 			"which side of each replication rule is newer, asks for confirmation, and resumes the jobs.\n" +
 			"The same applies after `pontoon cluster recover`. Do not run it in a drill.\n\n" +
 			"A cluster is outdated if its stores have a newer state, or another cluster has taken over. It then also rejects pushes.\n" +
-			"`pontoon status` says how to get the newer state back. Resuming loses that state, and requires --discard-newer.",
+			"`pontoon status` says how to get the newer state back. Resuming loses that state, and requires --discard-newer.\n" +
+			"If the cluster has two histories, that flag keeps the history of this node.",
 		Example: "  pontoon cluster resume --dry-run\n  pontoon cluster resume", Args: exactArgs(0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if yes, err := a.confirmResume(cmd, consent); !yes {
@@ -48,7 +49,7 @@ func newClusterResume(a *app) *cobra.Command {
 		},
 	}
 	consent.Flags(cmd)
-	cmd.Flags().BoolVar(&req.DiscardNewer, "discard-newer", false, "resume an outdated cluster, and permanently discard the newer state")
+	cmd.Flags().BoolVar(&req.DiscardNewer, "discard-newer", false, "keep this history, and permanently discard a newer or different one")
 	return cmd
 }
 
@@ -61,7 +62,7 @@ func (a *app) confirmResume(cmd *cobra.Command, consent verb.Consent) (bool, err
 	if err != nil {
 		return false, err
 	}
-	if !res.GetPaused() {
+	if !res.GetPaused() && res.GetLoss() == "" {
 		return false, a.showf(res, notPaused)
 	}
 	origin := "recovered from one node of the original cluster"
@@ -77,6 +78,8 @@ func (a *app) confirmResume(cmd *cobra.Command, consent verb.Consent) (bool, err
 		preview = fmt.Sprintf("the cluster is outdated, because %s; paused:\n  pushes, backups, the replica and garbage collection\n  %s\n"+
 			"`pontoon cluster resume --discard-newer` would resume all of these, and LOSE %s",
 			res.GetOutdated(), strings.Join(res.GetWaiting(), "\n  "), res.GetLoss())
+	} else if res.GetLoss() != "" {
+		preview = "the cluster has two histories: `pontoon cluster resume --discard-newer` would keep this one, and LOSE " + res.GetLoss()
 	}
 	return a.confirmChange(cmd, consent, res, func(w io.Writer) { verb.Say(w, "%s", verb.Lines(preview)) })
 }

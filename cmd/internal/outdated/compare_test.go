@@ -1,12 +1,14 @@
 package outdated
 
 import (
+	"context"
 	"log/slog"
 	"testing"
 
 	"github.com/pontoon-registry/pontoon/blobs/mem"
 	"github.com/pontoon-registry/pontoon/cluster/backup"
 	"github.com/pontoon-registry/pontoon/cluster/signtest"
+	"github.com/pontoon-registry/pontoon/cmd/internal/succession"
 	"github.com/pontoon-registry/pontoon/meta"
 )
 
@@ -25,9 +27,11 @@ func TestAFollowerThatMissedTheResumeDoesNotPauseAgain(t *testing.T) {
 	node := soloNode{registry.Solo}
 	g := New(t.Context(), Config{
 		Node: node, Ledger: node, MaxAge: Ever, Log: slog.New(slog.DiscardHandler),
-		Locations: func() map[Role]Location { return map[Role]Location{Primary: {Markers: store, Objects: store}} },
+		Locations: func() []Location {
+			return []Location{{Markers: store, Objects: store, Check: context.Cause}}
+		},
 	})
-	signtest.Must(t, g.proposeAsNode(t.Context(), meta.PauseOutdated(string(newerMarker), 0)))
+	signtest.Must(t, g.proposeAsNode(t.Context(), meta.PauseOutdated(string(succession.NewerMarker), 0)))
 	g.refresh(t.Context())
 	registry.Do(`resume_webhooks {incarnation: 2 life: "next"}`)
 	applied, _ := node.State()

@@ -1,25 +1,25 @@
-// Package outdated pauses a cluster whose state is older than its stores, or that another cluster has replaced.
+// Package outdated compares a cluster with its stores, and enforces the decision of package succession: it pauses the cluster, or
+// holds back its backups and deletions.
 //
-// After its start, each node compares its log with the backups and markers in the primary store, the backup location and the
-// replica. If the log is not archived in the primary store, the leader keeps its position in a small object there. The pause
-// is in the replicated state ([meta.View.Outdated]), and only an operator ends it.
+// The leader describes its history in a small immutable object in each store, the head. Each node reads the heads, the markers and
+// the end of the backups at its start. The leader reads the heads and markers every ten seconds. The pause is in the replicated
+// state ([meta.View.Outdated]), and only an operator ends it.
 //
 // # Guarantees
 //
 //   - OUTDATED-1: no job starts before the node has tried to compare each location. Nothing is sent before one attempt succeeded.
 //   - OUTDATED-2: no backup is written to a location, and nothing is deleted from it, before that location has been compared.
 //   - OUTDATED-3: an outdated cluster rejects pushes, because restoring the newer state would lose them. It stops its jobs
-//     within a second.
+//     within a second. Below command version 11, which cannot resume, only the upgraded nodes do that.
 //   - OUTDATED-4: after [Config.MaxAge], it is unready and serves only the local socket. Restarts do not extend that time.
 //   - OUTDATED-5: resuming starts a new incarnation, so it overwrites no newer backup.
-//   - OUTDATED-6: a recovered cluster is a guest until it takes ownership of the store. A guest writes no backup, position or
+//   - OUTDATED-6: a recovered cluster is a guest until it takes ownership of the store. A guest writes no backup, head or
 //     audit file, so a drill never pauses the original. If the store has no marker of the cluster, resuming ends that wait.
 //
 // # Non-guarantees
 //
-//   - A location that cannot be read does not stop pushes. If only that location is newer, the pause begins when it returns.
-//   - Logs are compared by index alone if the node has compacted the entry, or cannot decrypt the archived one.
-//   - Nothing is detected if all locations were reverted together with the nodes.
+//   - A location that cannot be read does not stop pushes. If only that location is newer, the cluster then has two histories.
+//   - Below command version 12, logs are compared by single entries. An entry that the node has compacted counts as its own.
+//   - Nothing is detected if all locations were reverted together with the nodes, or if a running machine was cloned with its memory.
 //   - Below command version 12, a recovered cluster waits only if the store has a marker of another incarnation.
-//   - Two separate recoveries do not pause each other. The ownership marker decides which of them may delete (GC-9).
 package outdated

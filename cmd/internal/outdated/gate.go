@@ -7,20 +7,16 @@ import (
 	"sync"
 	"time"
 
-	"github.com/pontoon-registry/pontoon/blobs"
 	"github.com/pontoon-registry/pontoon/cluster/backup"
+	"github.com/pontoon-registry/pontoon/cmd/internal/succession"
 	"github.com/pontoon-registry/pontoon/meta"
 	"github.com/pontoon-registry/pontoon/meta/health"
 	"github.com/pontoon-registry/pontoon/meta/policy"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-const (
-	// pushDelay limits how long a change waits for a comparison, and readyDelay how long readiness waits for the first one.
-	pushDelay, readyDelay = 2 * time.Second, 300 * time.Millisecond
-	// Ever is the age at which Require accepts any comparison since the node's start.
-	Ever = time.Duration(1<<63 - 1)
-)
+// pushDelay limits how long a change waits for a comparison, and readyDelay how long readiness waits for the first one.
+const pushDelay, readyDelay = 2 * time.Second, 300 * time.Millisecond
 
 // Job returns a job that runs run while the cluster may delete and send data (OUTDATED-1).
 func (g *Guard) Job(run func(context.Context) error) func(context.Context) error {
@@ -32,6 +28,22 @@ func (g *Guard) StorageJob(run func(context.Context) error) func(context.Context
 	return g.runWhile((*state).mayRun, run)
 }
 
+// BackupJob is like StorageJob, but also waits while the cluster is a guest, or another copy writes the backups.
+func (g *Guard) BackupJob(run func(context.Context) error) func(context.Context) error {
+	return g.runWhile(func(s *state) bool { return s.mayRun() && s.checkWrites(false) == nil }, run)
+}
+
+// ReplicaJob is like BackupJob, but also waits while another copy updates the replica.
+func (g *Guard) ReplicaJob(run func(context.Context) error) func(context.Context) error {
+	return g.runWhile(func(s *state) bool { return s.mayRun() && s.checkWrites(true) == nil }, run)
+}
+
+// SendingJob is like Job, for a job that obeys meta.View.Paused. It also waits if a recovery could not record that pause.
+func (g *Guard) SendingJob(run func(context.Context) error) func(context.Context) error {
+	return g.runWhile(func(s *state) bool { return s.maySend() && !s.holdsSending() }, run)
+}
+
+// runWhile runs a job while a condition holds, and restarts it in a new incarnation.
 func (g *Guard) runWhile(allowed func(*state) bool, run func(context.Context) error) func(context.Context) error {
 	return func(ctx context.Context) error {
 		g.refresh(ctx)
@@ -43,9 +55,9 @@ func (g *Guard) runWhile(allowed func(*state) bool, run func(context.Context) er
 			health.Progress(ctx)
 			runCtx, cancel := context.WithCancel(ctx)
 			var watcher sync.WaitGroup
-			paused := false
+			paused, self := false, g.state.Load().self
 			watcher.Go(func() {
-				paused = g.await(runCtx, func(s *state) bool { return !allowed(s) })
+				paused = g.await(runCtx, func(s *state) bool { return !allowed(s) || s.self != self })
 				cancel()
 			})
 			err := run(runCtx)
@@ -62,7 +74,7 @@ func (g *Guard) runWhile(allowed func(*state) bool, run func(context.Context) er
 // MaySend reports whether the cluster may send data to other systems now.
 func (g *Guard) MaySend() bool {
 	s := g.state.Load()
-	return s.maySend() && !s.recovery.holdsSending()
+	return s.maySend() && !s.holdsSending()
 }
 
 // Check returns an error if the cluster is known to be outdated.
@@ -73,57 +85,10 @@ func (g *Guard) Check() error {
 	return nil
 }
 
-// Require returns nil if the cluster is not outdated, and the location has been compared (OUTDATED-2). It repeats a comparison
-// that is older than maxAge. A nil Guard allows everything.
-func (g *Guard) Require(ctx context.Context, role Role, maxAge time.Duration) (err error) {
-	if g == nil {
-		return nil
-	}
-	s := g.refresh(ctx)
-	if last := s.compared[role]; !s.isOutdated() && (last.IsZero() || time.Since(last) >= maxAge) {
-		err = g.compare(ctx, readTimeout, map[Role]Location{role: g.cfg.Locations()[role]})
-		s = g.state.Load()
-	}
-	if s.isOutdated() {
-		return s.rejection()
-	}
-	if err != nil {
-		return fmt.Errorf("check for a newer state of this cluster: %w", err)
-	}
-	return nil
-}
-
-// Archive returns an archive whose writes and deletes first call Require.
-func (g *Guard) Archive(role Role, archive blobs.Archive) blobs.Archive {
-	return guardedArchive{archive, g, role}
-}
-
-type guardedArchive struct {
-	blobs.Archive
-	guard *Guard
-	role  Role
-}
-
-// Put implements blobs.Archive.
-func (a guardedArchive) Put(ctx context.Context, name string, body []byte) error {
-	if err := a.guard.Require(ctx, a.role, Ever); err != nil {
-		return err
-	}
-	return a.Archive.Put(ctx, name, body)
-}
-
-// Delete implements blobs.Archive.
-func (a guardedArchive) Delete(ctx context.Context, names ...string) error {
-	if err := a.guard.Require(ctx, a.role, time.Minute); err != nil {
-		return err
-	}
-	return a.Archive.Delete(ctx, names...)
-}
-
 // Propose implements meta.Ledger. It holds back changes to repositories until the stores have been compared (OUTDATED-3).
 func (g *Guard) Propose(ctx context.Context, c *metav1.Command) (*metav1.Result, error) {
 	s := g.state.Load()
-	settled := s.mayRun() && !s.compared[Primary].IsZero()
+	settled := s.mayRun() && s.hasReadStore()
 	if !settled && (meta.Changes(c) != "" || c.GetAcquireLock() != nil) {
 		if err := g.admitChange(ctx); err != nil {
 			return nil, err
@@ -133,13 +98,17 @@ func (g *Guard) Propose(ctx context.Context, c *metav1.Command) (*metav1.Result,
 		return g.Ledger.Propose(ctx, c)
 	}
 	s = g.refresh(ctx)
-	if s.isOutdated() && c.GetResumeWebhooks().GetIncarnation() == 0 {
-		return nil, s.rejection()
+	var err error
+	switch {
+	case c.GetResumeWebhooks().GetIncarnation() > s.self.Incarnation:
+		err = g.prepareResume(ctx, s)
+	case s.isOutdated():
+		err = s.rejection()
+	case c.GetOpenBackup() != nil:
+		err = g.admitBackup(ctx)
 	}
-	if c.GetOpenBackup() != nil {
-		if err := g.admitBackup(ctx); err != nil {
-			return nil, err
-		}
+	if err != nil {
+		return nil, err
 	}
 	defer g.refresh(ctx)
 	return g.Ledger.Propose(ctx, c)
@@ -156,14 +125,36 @@ func dependsOnPause(c *metav1.Command) bool {
 	return c.GetSetFreeze().GetRepositories() == policy.Everything || c.GetOpenBackup().GetPlace() == backup.PlaceArchive
 }
 
+// admitBackup rejects a request for a backup that the leader would not write.
+func (g *Guard) admitBackup(ctx context.Context) error {
+	if g.CheckBackups() != nil {
+		g.Recheck(ctx)
+	}
+	if err := g.CheckBackups(); err != nil {
+		return meta.Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_BACKUP,
+			"%s: see `pontoon status`, or save the backup to a file", err)
+	}
+	return nil
+}
+
+// hasReadStore reports whether a store that takes pushes has been compared.
+func (s *state) hasReadStore() bool {
+	for i := range s.findings.all {
+		if f := &s.findings.all[i]; f.Read && f.Role.TakesPushes() {
+			return true
+		}
+	}
+	return false
+}
+
 func (g *Guard) admitChange(ctx context.Context) error {
-	if _, err := g.system(ctx); err != nil {
+	if _, err := g.readHistory(ctx, meta.Read{}); err != nil {
 		return err
 	}
 	g.awaitFirstComparison(ctx, pushDelay)
-	if s := g.state.Load(); !s.isOutdated() && s.compared[Primary].IsZero() {
+	if s := g.state.Load(); !s.isOutdated() && !s.hasReadStore() {
 		// The store may just have returned. If it has not, changes that need no layers continue, and Run reports the error.
-		_ = g.compare(ctx, pushDelay, map[Role]Location{Primary: g.cfg.Locations()[Primary]})
+		_ = g.compare(ctx, depth{timeout: pushDelay}, g.locate(succession.Primary))
 	}
 	if s := g.refresh(ctx); s.isOutdated() && s.cause == "" { // With a cause, the freeze rejects the change.
 		return meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_CLUSTER, "%s", s.rejection())
@@ -197,6 +188,5 @@ func (g *Guard) Expired() error {
 	if !s.expired {
 		return nil
 	}
-	return fmt.Errorf("this cluster has been outdated for longer than standby.maxage, and serves no clients: %s",
-		cmp.Or(s.cause, newerMarker))
+	return fmt.Errorf("this cluster has been outdated for longer than standby.maxage, and serves no clients: %s", s.pauseCause())
 }

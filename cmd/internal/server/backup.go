@@ -44,8 +44,8 @@ func (b *backups) decrypted(stored blobs.Archive) blobs.Archive {
 // openBackups opens the backup location and registers the jobs that write and verify backups.
 //
 // The backup job checks that this cluster owns the layer store before it deletes old backups (GC-9). A copy of the cluster that
-// was restored or recovered elsewhere fails that check, so it cannot delete backups that this cluster needs. A clone of
-// all disks that simply continues to run cannot be told apart from the original.
+// was restored or recovered elsewhere fails that check, so it cannot delete backups that this cluster needs. So does a clone
+// of all disks, once the other copy has client changes.
 func (r *registry) openBackups(ctx context.Context) error {
 	keys, err := r.cfg.BackupEncryption.Keys()
 	if err != nil {
@@ -72,7 +72,8 @@ func (r *registry) openBackups(ctx context.Context) error {
 	if location.archive != nil {
 		probed := withWriteProbe(location.archive, r.gc.checkOwnerWithAdvice, r.log)
 		c.Archive, c.Owns = r.faults.Archive(r.backup.decrypted(probed)), r.gc.checkOwner
-		c.Archive = r.guardBackups(c.Archive)
+		guarded := r.guardBackups(c.Archive)
+		c.Archive, c.Copies = guarded, guarded
 		_, c.PartialListings = location.archive.(*backup.Regional)
 		r.log.Info("backups are written to "+location.description,
 			"schedule", backupConfig.Schedule, "log", backupConfig.Log, "encrypted", keys.Encrypts())

@@ -22,6 +22,7 @@ import (
 	"github.com/pontoon-registry/pontoon/cmd/config"
 	"github.com/pontoon-registry/pontoon/cmd/faults"
 	"github.com/pontoon-registry/pontoon/cmd/internal/outdated"
+	"github.com/pontoon-registry/pontoon/cmd/internal/succession"
 	"github.com/pontoon-registry/pontoon/meta"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
@@ -170,11 +171,15 @@ func (g *garbageCollection) Raise(ctx context.Context, sweptThrough uint64) erro
 	if reason := g.wrongStoreReason(); reason != "" {
 		return fmt.Errorf("%w: %w: %s", gc.ErrNotOwner, owner.ErrNotOwner, reason)
 	}
-	return g.raiseMark(ctx, g.mark, sweptThrough)
+	return g.raiseMark(ctx, "", g.mark, sweptThrough)
 }
 
-func (g *garbageCollection) raiseMark(ctx context.Context, mark *owner.HeldMark, sweptThrough uint64) error {
-	if err := g.pause.Require(ctx, outdated.Primary, time.Minute); err != nil {
+func (g *garbageCollection) raiseMark(ctx context.Context, store string, mark *owner.HeldMark, sweptThrough uint64) error {
+	kind := succession.Layers
+	if sweptThrough == 0 {
+		kind = succession.Leftovers
+	}
+	if err := g.pause.RequireDelete(ctx, store, kind); err != nil {
 		return err
 	}
 	err := mark.Raise(ctx, sweptThrough)

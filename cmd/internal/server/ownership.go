@@ -19,7 +19,7 @@ func (r *registry) takeOtherStores(ctx context.Context) error {
 			errs = append(errs, fmt.Errorf("the store of region %s: %w", s.Region, err))
 		}
 	}
-	r.pause().ReadOwner(ctx)
+	r.pause().Recheck(ctx)
 	r.InheritReplica(ctx)
 	return errors.Join(errs...)
 }

@@ -9,28 +9,23 @@ import (
 	"github.com/pontoon-registry/pontoon/api"
 	"github.com/pontoon-registry/pontoon/blobs"
 	"github.com/pontoon-registry/pontoon/cluster"
-	"github.com/pontoon-registry/pontoon/cluster/backup"
 	"github.com/pontoon-registry/pontoon/cmd/internal/outdated"
+	"github.com/pontoon-registry/pontoon/cmd/internal/succession"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
 // openPause puts the guard against an outdated state in front of the ledger and of the leader jobs that are added later.
 func (r *registry) openPause(ctx context.Context) {
 	guard := outdated.New(ctx, outdated.Config{
-		Node:      r.node,
-		Ledger:    r.ledger,
-		Locations: r.locations,
-		MaxAge:    r.cfg.Standby.MaxAge,
-		Log:       r.log,
+		Node:       r.node,
+		Ledger:     r.ledger,
+		Locations:  r.locations,
+		LogInStore: r.cfg.Backup.Enabled && r.cfg.Backup.Log && backupsFollowLayers(r.cfg),
+		MaxAge:     r.cfg.Standby.MaxAge,
+		Log:        r.log,
 	})
 	r.ledger = guard
-	addLeaderJob(r.node, "pause", func(ctx context.Context) error {
-		var archived func() backup.Archived
-		if r.backup.archive != nil && r.cfg.Backup.Log && backupsFollowLayers(r.cfg) {
-			archived = r.backup.job.Archived
-		}
-		return guard.Lead(ctx, archived)
-	})
+	addLeaderJob(r.node, "pause", guard.Lead)
 	r.addNodeJob(untilShutdown, "rollback-check", guard.Run)
 	r.node.WrapJobs(r.pausable)
 }
@@ -43,6 +38,9 @@ func (r *registry) pause() *outdated.Guard {
 
 // PlanResume lets the admin API resume an outdated cluster.
 func (r *registry) PlanResume(ctx context.Context) (_ *metav1.ResumeWebhooks, loss string, err error) {
+	if r.pause() == nil {
+		return nil, "", nil
+	}
 	return r.pause().PlanResume(ctx)
 }
 
@@ -54,11 +52,13 @@ func (r *registry) pausable(d cluster.Duty) cluster.Duty {
 		return d
 	case "verification": // It checks the pause itself, and must keep reporting.
 		return d
-	case "backup", "replica":
-		gate = r.pause().OwnerJob
+	case "backup":
+		gate = r.pause().BackupJob
+	case "replica":
+		gate = r.pause().ReplicaJob
 	case "region-backups":
 		gate = func(run func(context.Context) error) func(context.Context) error {
-			return r.pause().Job(r.pause().OwnerJob(run))
+			return r.pause().Job(r.pause().BackupJob(run))
 		}
 	case "mirrors", "webhooks", "scans", "jira", "preheat", "retention", "proxy-eviction":
 		gate = r.pause().SendingJob
@@ -73,40 +73,44 @@ func (r *registry) pausable(d cluster.Duty) cluster.Duty {
 }
 
 // locations returns the places that may have a newer state of the cluster.
-func (r *registry) locations() map[outdated.Role]outdated.Location {
-	locate := func(s *store, check func(context.Context) error) outdated.Location {
-		return outdated.Location{Check: check, Archive: r.backup.decrypted(s.archive), Markers: s.objects, Objects: s.driverObjects}
+func (r *registry) locations() (all []outdated.Location) {
+	roles := map[storeRole]succession.Role{
+		rolePrimary: succession.Primary, roleRegional: succession.Regional, roleReplica: succession.Replica,
 	}
-	primary := r.roles.state.Load().primary
-	all := map[outdated.Role]outdated.Location{outdated.Primary: locate(r.roles.stores[primary], r.storeIdentity.Admit)}
-	if s := r.nearestRegionalStore(context.Background()); s != nil { // This node's own store may be lost.
-		all[outdated.Primary] = locate(s, func(context.Context) error { return nil })
+	for _, s := range r.allStores(context.Background()) {
+		role, writable := roles[s.role]
+		if !writable {
+			continue
+		}
+		check := s.admit
+		if role == succession.Regional { // A store that a successor has taken is not admitted, and has the evidence of that.
+			check = s.store.checkMounted
+		}
+		all = append(all, outdated.Location{
+			Name: s.name, Role: role, Check: check, Heads: s.store.archive, Backups: r.backup.decrypted(s.store.archive),
+			Markers: s.store.objects, Objects: s.store.driverObjects,
+		})
 	}
-	if r.backup.archive != nil && !backupsFollowLayers(r.cfg) {
-		all[outdated.Backups] = outdated.Location{Archive: r.backup.decrypted(r.backup.archive)}
-	}
-	if second := r.roles.stores[1-primary]; second != nil {
-		all[outdated.Replica] = locate(second, func(context.Context) (err error) {
-			if second.reopenDir != nil {
-				_, err = second.reopenDir()
-			}
-			return err
+	if archive := r.backup.archive; archive != nil && !backupsFollowLayers(r.cfg) {
+		all = append(all, outdated.Location{
+			Name: "backups", Role: succession.Backups, Heads: archive, Backups: r.backup.decrypted(archive),
+			Check: func(context.Context) error { return nil }, // The archive checks each request.
 		})
 	}
 	return all
 }
 
 // guardBackups returns an archive that changes the backup location only if the cluster is not outdated.
-func (r *registry) guardBackups(archive blobs.Archive) blobs.Archive {
+func (r *registry) guardBackups(archive blobs.Archive) outdated.GuardedArchive {
 	if backupsFollowLayers(r.cfg) {
-		return r.pause().Archive(outdated.Primary, archive)
+		return r.pause().Archive(succession.Primary, archive)
 	}
-	return r.pause().Archive(outdated.Backups, archive)
+	return r.pause().Archive(succession.Backups, archive)
 }
 
 // checkReplicaNotNewer compares the cluster's state with the replica, before the leader claims it.
 func (r *registry) checkReplicaNotNewer(ctx context.Context) error {
-	return r.pause().Require(ctx, outdated.Replica, 0)
+	return r.pause().Require(ctx, succession.Replica, 0)
 }
 
 // guardListener applies the pause to the registry's listener. All of its handlers are covered, so no kind of credential

@@ -20,6 +20,7 @@ import (
 	"github.com/pontoon-registry/pontoon/cmd/config"
 	"github.com/pontoon-registry/pontoon/cmd/internal/outdated"
 	"github.com/pontoon-registry/pontoon/cmd/internal/protection"
+	"github.com/pontoon-registry/pontoon/cmd/internal/succession"
 	"github.com/pontoon-registry/pontoon/meta"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 	checkupv1 "github.com/pontoon-registry/pontoon/proto/pontoon/checkup/v1"
@@ -124,7 +125,7 @@ func (r *registry) primarySite(a roleAssignment) *protection.Site {
 			if err != nil {
 				return 0, err
 			}
-			return archived.Head, r.pause().Require(ctx, outdated.Primary, outdated.Ever)
+			return archived.Head, r.pause().Require(ctx, succession.Primary, outdated.Ever)
 		},
 	}
 }
@@ -148,7 +149,7 @@ func (r *registry) checkBackupsRun() error {
 	if r.backup.job.Problem() != nil {
 		return errors.New("backups are failing")
 	}
-	return nil
+	return r.pause().CheckBackups()
 }
 
 func (r *registry) backupLag(ctx context.Context) (time.Duration, error) {
@@ -218,7 +219,7 @@ func (r *registry) readOwnReplicaMarker(ctx context.Context, s *store) (replica.
 	if marker.Failover != nil || !marker.Owner.Same(owner.OwnershipOf(system)) {
 		return marker, errors.New("the replica belongs to another cluster")
 	}
-	return marker, r.pause().Require(ctx, outdated.Replica, outdated.Ever)
+	return marker, r.pause().Require(ctx, succession.Replica, outdated.Ever)
 }
 
 func (r *registry) addMemberLosses(p *adminv1.Protection, tolerance int, members []*adminv1.Member, regions protection.Regions) {

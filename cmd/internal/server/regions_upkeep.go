@@ -30,23 +30,16 @@ func (r *registry) regionalStores(ctx context.Context) []replica.RegionStore {
 	return slices.DeleteFunc(all, isNew)
 }
 
-// nearestRegionalStore returns the nearest regional store that is usable, or nil.
-func (r *registry) nearestRegionalStore(ctx context.Context) *store {
-	all := r.regionalStores(ctx)
-	if len(all) == 0 || all[0].Err != nil {
-		return nil
-	}
-	return r.regionStores[all[0].Region]
-}
-
 // regionMark is the ownership marker of a regional store. It implements gc.Mark.
 type regionMark struct {
 	gc   *garbageCollection
 	held *owner.HeldMark
+	// store is the name in allStores.
+	store string
 }
 
 func (m regionMark) Raise(ctx context.Context, sweptThrough uint64) error {
-	return m.gc.raiseMark(ctx, m.held, sweptThrough)
+	return m.gc.raiseMark(ctx, m.store, m.held, sweptThrough)
 }
 
 func (m regionMark) owns(ctx context.Context) error { return m.Raise(ctx, 0) }
@@ -60,7 +53,7 @@ func (r *registry) openRegionalGC() {
 		if name != r.cfg.Cluster.Region {
 			held = owner.NewHeldMark(s.objects, g.ownership, r.log.With("store_region", name))
 		}
-		g.regionMarks[name] = regionMark{g, held}
+		g.regionMarks[name] = regionMark{g, held, s.location}
 	}
 	g.regions = r.regionsForGC
 }

@@ -60,7 +60,7 @@ func (*GetPauseRequest) Descriptor() ([]byte, []int) {
 
 type GetPauseResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// If false, all other fields are empty.
+	// If false, only loss may be set, for a cluster with two histories.
 	Paused bool `protobuf:"varint,1,opt,name=paused,proto3" json:"paused,omitempty"`
 	// The cluster that this cluster was restored from, and the point in time of the restore.
 	RestoredFrom string                 `protobuf:"bytes,2,opt,name=restored_from,json=restoredFrom,proto3" json:"restored_from,omitempty"`

@@ -461,7 +461,9 @@ type DescribeResponse struct {
 	// True if layers are stored in a directory that is not declared as shared by all nodes.
 	PrivateStore bool `protobuf:"varint,7,opt,name=private_store,json=privateStore,proto3" json:"private_store,omitempty"`
 	// The uptime of the process in nanoseconds. If two nodes have the same ID, the one that started later yields.
-	Uptime        int64 `protobuf:"varint,8,opt,name=uptime,proto3" json:"uptime,omitempty"`
+	Uptime int64 `protobuf:"varint,8,opt,name=uptime,proto3" json:"uptime,omitempty"`
+	// True if the cluster was recovered and not resumed. It may be a drill, so it does not stop the nodes of its original.
+	Guest         bool `protobuf:"varint,9,opt,name=guest,proto3" json:"guest,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -550,6 +552,13 @@ func (x *DescribeResponse) GetUptime() int64 {
 		return x.Uptime
 	}
 	return 0
+}
+
+func (x *DescribeResponse) GetGuest() bool {
+	if x != nil {
+		return x.Guest
+	}
+	return false
 }
 
 // PledgeRow is a node's durable agreement to form a cluster of exactly these nodes, with one founder.
@@ -1956,7 +1965,7 @@ const file_pontoon_cluster_v1_node_proto_rawDesc = "" +
 	" \x01(\bR\n" +
 	"lowOnSpace\x12\x18\n" +
 	"\aleaving\x18\v \x01(\bR\aleaving\"\x11\n" +
-	"\x0fDescribeRequest\"\xb6\x02\n" +
+	"\x0fDescribeRequest\"\xcc\x02\n" +
 	"\x10DescribeResponse\x12)\n" +
 	"\x04node\x18\x01 \x01(\v2\x15.pontoon.meta.v1.NodeR\x04node\x12\x1d\n" +
 	"\n" +
@@ -1966,7 +1975,8 @@ const file_pontoon_cluster_v1_node_proto_rawDesc = "" +
 	"\x0eleader_address\x18\x05 \x01(\tR\rleaderAddress\x125\n" +
 	"\x06pledge\x18\x06 \x01(\v2\x1d.pontoon.cluster.v1.PledgeRowR\x06pledge\x12#\n" +
 	"\rprivate_store\x18\a \x01(\bR\fprivateStore\x12\x16\n" +
-	"\x06uptime\x18\b \x01(\x03R\x06uptime\"?\n" +
+	"\x06uptime\x18\b \x01(\x03R\x06uptime\x12\x14\n" +
+	"\x05guest\x18\t \x01(\bR\x05guest\"?\n" +
 	"\tPledgeRow\x12\x18\n" +
 	"\amembers\x18\x01 \x03(\tR\amembers\x12\x18\n" +
 	"\afounder\x18\x02 \x01(\tR\afounder\"F\n" +

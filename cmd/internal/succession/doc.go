@@ -1,0 +1,24 @@
+// Package succession decides what a cluster may do with each of its stores when other copies of the cluster exist: clones of its
+// disks, its own later state after a revert, and restored or recovered clusters. It performs no I/O. Package outdated collects the
+// facts and enforces the decision.
+//
+// # Guarantees
+//
+// model_test.go checks these in all states of a bounded model, and requires a counterexample when any rule is removed.
+//
+//   - SUCCESSION-1: only the owner deletes from a store. It deletes nothing while any store shows client changes that it lacks,
+//     and no layers until every other copy is silent.
+//   - SUCCESSION-2: a cluster pauses if it only lacks the changes of a copy that continued before it, or if a store was taken
+//     while it could not see that.
+//   - SUCCESSION-3: nothing else pauses a cluster: no guest, no idle copy, no unreachable store, and no different history.
+//   - SUCCESSION-4: of two running copies, one writes backups. The later copy never supersedes a backup with changes that it
+//     lacks. A copy without changes never stops the backups of a copy with changes.
+//   - SUCCESSION-5: an owner that has no other copies, or only silent ones without changes, deletes without an operator. If it
+//     needs an operator, it reports a problem.
+//
+// # Non-guarantees
+//
+//   - A clone that starts while its original is stopped counts as the original.
+//   - If both copies have restarted since they diverged, their wall clocks decide which continued first. An error exchanges a
+//     pause for a report of two histories, or the reverse. Nothing is deleted in either case.
+package succession

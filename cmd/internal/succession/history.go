@@ -1,0 +1,98 @@
+package succession
+
+import "slices"
+
+// Moment is a log index with a wall time in Unix nanoseconds. The time is 0 if it is unknown.
+type Moment struct {
+	Index uint64 `json:"index"`
+	Time  int64  `json:"time"`
+}
+
+// History summarizes the log of one copy of a cluster (META-25). It is stored as JSON, so fields may only be added.
+type History struct {
+	// Timelines has the index after which each timeline began, and the time of its first entry. The oldest is first.
+	Timelines []Moment `json:"timelines,omitempty"`
+	// Last is the last entry, and Changed is the last client change.
+	Last    Moment `json:"last"`
+	Changed Moment `json:"changed"`
+}
+
+// Branch describes another copy of the same incarnation, whose log has entries that this cluster lacks.
+type Branch struct {
+	// Theirs and Ours are the last client changes that only one of the two copies has, or zero.
+	Theirs, Ours Moment
+	// Earlier is true if the other copy continued the common log first.
+	Earlier bool
+	// Activity is the age of the copy's last record.
+	Activity Activity
+	// Assumed is true if Theirs is only the end of a log, which may have no client changes.
+	Assumed bool
+}
+
+// Activity classifies the time since another copy last wrote to a store.
+type Activity int
+
+// A Stopped copy becomes Silent after the deletion delay.
+const (
+	Silent Activity = iota
+	Stopped
+	Running
+)
+
+// HasChanges reports whether the other copy has client changes that this cluster lacks.
+func (b Branch) HasChanges() bool { return b.Theirs.Index != 0 }
+
+func (b Branch) lacksChanges() bool { return b.Ours.Index != 0 }
+
+// isAhead reports whether this cluster is only an older state of the other copy.
+func (b Branch) isAhead() bool { return b.HasChanges() && !b.lacksChanges() && b.Earlier }
+
+// hasPriority reports whether the other copy, and not this one, writes the backups while both run.
+func (b Branch) hasPriority() bool {
+	if b.HasChanges() != b.lacksChanges() {
+		return b.HasChanges()
+	}
+	return b.Earlier
+}
+
+// Compare returns the branch that theirs describes. diverged is false if theirs is an earlier state of ours. Both must have timelines.
+func Compare(ours, theirs History) (b Branch, diverged bool) {
+	for j, timeline := range slices.Backward(theirs.Timelines) {
+		if i := slices.Index(ours.Timelines, timeline); i >= 0 {
+			return compareEnds(ours, theirs, ours.endOf(i), theirs.endOf(j))
+		}
+	}
+	// The common timelines are forgotten, so any change may be missing in the other copy.
+	oldest := ours.Timelines[0]
+	forgotten := theirs.Last.Index <= oldest.Index && theirs.Last.Time <= oldest.Time
+	return Branch{Theirs: theirs.Changed, Ours: ours.Changed, Earlier: theirs.Timelines[0].Index > oldest.Index}, !forgotten
+}
+
+// SharesTimeline reports whether Compare can find the exact point at which two histories diverged.
+func (h History) SharesTimeline(other History) bool {
+	return slices.ContainsFunc(h.Timelines, func(timeline Moment) bool { return slices.Contains(other.Timelines, timeline) })
+}
+
+// compareEnds compares two histories by the ends of their last common timeline.
+func compareEnds(ours, theirs History, ourEnd, theirEnd Moment) (b Branch, diverged bool) {
+	fork := min(ourEnd.Index, theirEnd.Index)
+	if theirs.Changed.Index > fork {
+		b.Theirs = theirs.Changed
+	}
+	if ours.Changed.Index > fork {
+		b.Ours = ours.Changed
+	}
+	b.Earlier = theirEnd.Index > ourEnd.Index
+	if theirEnd.Index == ourEnd.Index {
+		b.Earlier = theirEnd.Time < ourEnd.Time
+	}
+	return b, theirs.Last.Index > fork
+}
+
+// endOf returns the last index of a timeline, with the time at which the next one began. That time is 0 for the current timeline.
+func (h History) endOf(timeline int) Moment {
+	if timeline+1 < len(h.Timelines) {
+		return h.Timelines[timeline+1]
+	}
+	return Moment{Index: h.Last.Index}
+}
