@@ -233,7 +233,7 @@ func (m *membership) wasLeftBehind(ctx context.Context) bool {
 			continue
 		}
 		d, err := m.peers.describe(ctx, p.ID)
-		if err == nil && d.GetClusterId() == ident.ClusterID && d.GetIncarnation() > ident.Incarnation {
+		if err == nil && d.GetClusterId() == ident.ClusterID && d.GetIncarnation() > ident.Incarnation && !d.GetGuest() {
 			return true
 		}
 	}

@@ -31,7 +31,8 @@ func DiscardDeparted(path string) (id string, err error) {
 	}
 	// Delete the identity last, so that after a crash it still permits deleting the rest.
 	err = state.Unstage(path)
-	for _, name := range []string{state.FirstStore, filepath.Dir(logFile), "peers.json", electionsFile, confirmationFile, bootsFile} {
+	files := []string{state.FirstStore, filepath.Dir(logFile), "peers.json", electionsFile, confirmationFile, bootsFile, progressFile}
+	for _, name := range files {
 		err = errors.Join(err, os.RemoveAll(filepath.Join(path, name)))
 	}
 	if err = errors.Join(err, disk.SyncFolder(path)); err == nil {

@@ -113,6 +113,12 @@ func (r *roster) version() uint32 {
 	return system.GetVersion()
 }
 
+// isGuest reports whether the recovery that began an incarnation may be a drill: it is not applied yet, or not resumed.
+func (r *roster) isGuest(incarnation uint64) bool {
+	system, _ := systemOf(r.state) // A new state has no such row.
+	return memberIncarnation(system) < incarnation || system.GetRecovered().GetPaused()
+}
+
 // isOutdated reports whether the local state records that the cluster is paused, because its stores have a newer state.
 func (r *roster) isOutdated() bool {
 	v := r.state.View()

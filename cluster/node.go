@@ -193,7 +193,7 @@ func (n *Node) openReporter() error {
 		return err
 	}
 	n.reporter = &reporter{id: n.id, boot: n.boot, dir: n.dir, raft: n.raft, roster: n.roster, fresh: n.fresh, applied: n.applied,
-		initial: initial, received: make(chan peerReport, reportsBuffer), progress: map[string]uint64{}}
+		initial: initial, saved: n.dir.loadProgress(), received: make(chan peerReport, reportsBuffer), progress: map[string]uint64{}}
 	return nil
 }
 

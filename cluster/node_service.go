@@ -87,6 +87,7 @@ func (s *service) Describe(context.Context, *clusterv1.DescribeRequest) (*cluste
 	return &clusterv1.DescribeResponse{
 		Node: s.registration.row(), ClusterId: ident.ClusterID, Incarnation: ident.Incarnation, LeaderId: leader, LeaderAddress: at,
 		Pledge: ident.Pledge.proto(), PrivateStore: s.cfg.PrivateStore, Uptime: int64(time.Since(s.began)),
+		Guest: s.registration.roster.isGuest(ident.Incarnation),
 	}, nil
 }
 

@@ -26,6 +26,8 @@ const (
 	restoreElectionTimeout = 30 * time.Second
 	// recheckPause is the minimum time between two requests that reports have triggered, because each request is a report too.
 	recheckPause = time.Second
+	// saveProgressInterval is how often the members' progress is saved, in addition to the shutdown.
+	saveProgressInterval = time.Minute
 )
 
 // peerCheck stops a node whose data directory is an outdated copy, or belongs to another cluster than its join addresses
@@ -52,6 +54,8 @@ type peerCheck struct {
 // self returns the current facts about this node. Call it after receiving the reports that it is compared with.
 func (c *peerCheck) self() localNode {
 	self := localNode{peerReport: c.reporter.report(), boots: c.boots}
+	row, _ := c.roster.node(self.ID) // A node without a row has not been registered at this address.
+	self.moved = row.GetAddress() != self.Address
 	initial := c.reporter.initial
 	if _, member := suffrageOf(initial.configuration, self.ID); member {
 		self.memberIndex = initial.configIndex
@@ -110,11 +114,16 @@ func (c *peerCheck) watch(ctx context.Context) error {
 	if c.gossip == nil {
 		return nil
 	}
+	save := time.NewTicker(saveProgressInterval)
+	defer save.Stop()
 	for {
 		var err error
 		select {
 		case <-ctx.Done():
+			c.saveProgress()
 			return nil
+		case <-save.C:
+			c.saveProgress()
 		case at := <-c.gossip.Twins():
 			err = c.checkDirectory(c.askTwin(ctx, at))
 		case report := <-c.reporter.received:
@@ -123,6 +132,16 @@ func (c *peerCheck) watch(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
+	}
+}
+
+func (c *peerCheck) saveProgress() {
+	progress := map[string]uint64{}
+	for _, m := range c.reporter.report().Members {
+		progress[m.Boot] = max(m.Applied, m.Saved)
+	}
+	if err := c.dir.saveProgress(progress); err != nil {
+		c.log.Debug("failed to save the progress of the members", "error", err)
 	}
 }
 
@@ -291,7 +310,7 @@ func (c *peerCheck) describe(ctx context.Context, at string) (report peerReport,
 	hasLeader := d.GetLeaderId() != ""
 	return peerReport{
 		ID: d.GetNode().GetId(), Boot: d.GetNode().GetBootId(), Address: at, ClusterID: d.GetClusterId(), Incarnation: d.GetIncarnation(),
-		Started: time.Now().UnixNano() - d.GetUptime(), Confirmed: hasLeader, Serving: hasLeader,
+		Started: time.Now().UnixNano() - d.GetUptime(), Confirmed: hasLeader, Serving: hasLeader, Guest: d.GetGuest(),
 		LastIndex: c.reporter.initial.lastIndex, // It is unknown, and must not decide between twins.
 	}, d.GetNode().GetGossipAddress()
 }

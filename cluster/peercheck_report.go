@@ -24,6 +24,8 @@ type peerReport struct {
 	Provisional bool `json:"provisional,omitempty"`
 	// Outdated is true while the cluster is paused, because its stores have a newer state.
 	Outdated bool `json:"outdated,omitempty"`
+	// Guest is roster.isGuest.
+	Guest bool `json:"guest,omitempty"`
 
 	// Started is when the process passed its check at startup, in Unix nanoseconds. It is 0 during that check.
 	Started int64 `json:"started,omitempty"`
@@ -44,6 +46,8 @@ type peerReport struct {
 type memberProgress struct {
 	Boot    string `json:"boot,omitempty"`
 	Applied uint64 `json:"applied,omitempty"`
+	// Saved is the index that the reporting node knew before its own restart.
+	Saved uint64 `json:"saved,omitempty"`
 }
 
 // reportsBuffer is the capacity of reporter.received.
@@ -60,15 +64,17 @@ type reporter struct {
 	fresh   *freshness
 	applied func() uint64
 	// initial describes the log before Raft has started.
-	initial  logSummary
+	initial logSummary
+	// saved is the progress that the previous process has saved.
+	saved    map[string]uint64
 	received chan peerReport
 	// rejected is set when the node stops because of a report. Its own reports must not stop another node afterwards.
 	rejected atomic.Bool
 
 	mu      sync.Mutex // guards the fields below
 	started int64
-	// progress holds the members' highest applied indexes by boot ID. It is not saved, so that all nodes together can return to
-	// disk snapshots that were taken moments apart.
+	// progress holds the members' highest applied indexes by boot ID. It does not include saved, so that all nodes together can
+	// return to disk snapshots that were taken moments apart.
 	progress map[string]uint64
 }
 
@@ -87,7 +93,7 @@ func (r *reporter) report() peerReport {
 	report := peerReport{
 		ID: r.id, Boot: r.boot, Address: r.address, ClusterID: ident.ClusterID, Incarnation: ident.Incarnation, Life: system.GetLife(),
 		Provisional: ident.Provisional, Applied: r.applied(), ConfigIndex: configIndex, Members: map[string]memberProgress{},
-		Outdated: r.roster.isOutdated(),
+		Outdated: r.roster.isOutdated(), Guest: r.roster.isGuest(ident.Incarnation),
 	}
 	if system != nil && memberIncarnation(system) < ident.Incarnation {
 		report.Life = r.boot // A recovery is not applied yet, and its life differs from that of any other recovery.
@@ -105,7 +111,7 @@ func (r *reporter) report() peerReport {
 	r.progress[r.boot] = report.Applied
 	for _, s := range committed.Servers {
 		boot := boots[string(s.ID)]
-		report.Members[string(s.ID)] = memberProgress{Boot: boot, Applied: r.progress[boot]}
+		report.Members[string(s.ID)] = memberProgress{Boot: boot, Applied: r.progress[boot], Saved: r.saved[boot]}
 	}
 	report.Started = r.started
 	_, confirmed := r.fresh.age()

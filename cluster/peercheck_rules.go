@@ -15,6 +15,8 @@ type localNode struct {
 	boots bootHistory
 	// memberIndex is the index of the node's latest configuration at startup, or 0 if that lacks the node.
 	memberIndex uint64
+	// moved is true if the directory was registered with another address.
+	moved bool
 }
 
 // rejection returns the departure.How that follows from a peer's report, or "" if the node may run.
@@ -47,7 +49,12 @@ func (n localNode) mayBeNewerThan(peer peerReport) bool {
 // evidenceOfCopy says how a peer's report shows that this data directory is not the node's current one. It returns "" otherwise.
 func (n localNode) evidenceOfCopy(peer peerReport) string {
 	known := peer.Members[n.ID]
+	if n.moved && peer.Serving { // The cluster does not need this node, and the original may return.
+		known.Applied = max(known.Applied, known.Saved)
+	}
 	switch {
+	case peer.Guest && peer.Incarnation > n.Incarnation && peer.ClusterID == n.ClusterID:
+		return ""
 	case n.lacksConfigurationOf(peer):
 		return "knows a later list of members"
 	case peer.ID == n.ID && peer.outranksTwin(n.peerReport):

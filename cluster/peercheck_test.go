@@ -50,6 +50,25 @@ func TestRejectedCopyCanBeRecoveredAsTheLastDisk(t *testing.T) {
 	})
 }
 
+func TestRehearsedRecoveryDoesNotStopTheMembers(t *testing.T) {
+	withFleet(t, func(t testing.TB, f fleet) {
+		nodes := f.trio()
+		image := f.image(nodes[1])
+		r, err := OpenRecovery(image)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := errors.Join(r.Recover(time.Now()), r.Close()); err != nil {
+			t.Fatal(err)
+		}
+		f.halt(nodes[1])
+		f.start(3, image)
+		f.settle()
+		pushTag(t, nodes[0], "new")
+		f.wantOneRegistry("new", nodes[0], nodes[2])
+	})
+}
+
 func TestOldImageIsRejectedWhileItsOriginalIsDown(t *testing.T) {
 	withFleet(t, func(t testing.TB, f fleet) {
 		nodes := f.trio()
@@ -60,6 +79,20 @@ func TestOldImageIsRejectedWhileItsOriginalIsDown(t *testing.T) {
 		f.wantRejected(3, elsewhere, ErrDeparted, "its log ends at")
 		f.wantRejected(1, reverted, ErrDeparted, "its log ends at")
 		f.wantOneRegistry("new", nodes[0], nodes[2], f.start(1, dataOf(nodes[1])))
+	})
+}
+
+func TestOldImageIsRejectedAfterAllNodesHaveRestarted(t *testing.T) {
+	withFleet(t, func(t testing.TB, f fleet) {
+		nodes := f.trio()
+		image := f.image(nodes[1])
+		pushTag(t, nodes[1], "new")
+		f.settle()
+		f.halt(nodes...)
+		first, third := f.start(0, dataOf(nodes[0])), f.start(2, dataOf(nodes[2]))
+		f.wantOneRegistry("new", first, third)
+		f.wantRejected(3, image, ErrDeparted, "its log ends at")
+		f.wantOneRegistry("new", first, third, f.start(1, dataOf(nodes[1])))
 	})
 }
 

@@ -15,6 +15,8 @@ import (
 const (
 	// bootsFile holds the bootHistory. It is separate from node.json, from which an earlier release would drop it.
 	bootsFile = "boots.json"
+	// progressFile holds the members' applied indexes by boot ID.
+	progressFile = "progress.json"
 	// maxBoots limits the length of a bootHistory.
 	maxBoots = 64
 )
@@ -65,4 +67,17 @@ func (d *directory) saveBoots(history bootHistory) error {
 		return fmt.Errorf("record this start: %w", err)
 	}
 	return nil
+}
+
+// loadProgress returns nothing if the file is missing or damaged, because it is only evidence about other nodes.
+func (d *directory) loadProgress() map[string]uint64 {
+	var progress map[string]uint64
+	if disk.ReadJSON(filepath.Join(d.path, progressFile), &progress) != nil {
+		return nil
+	}
+	return progress
+}
+
+func (d *directory) saveProgress(progress map[string]uint64) error {
+	return disk.WriteJSON(filepath.Join(d.path, progressFile), progress)
 }

@@ -22,7 +22,7 @@ import (
 // directory is the node's data directory: its lock, its identity (node.json) and the last known peer addresses
 // (peers.json). Every save syncs the file and its folder before it returns. It is safe for concurrent use.
 //
-//	LOCK  node.json  boots.json  peers.json  elections.json  confirmed.json  raft/log.db  raft/log.tail  state/
+//	LOCK  node.json  boots.json  progress.json  peers.json  elections.json  confirmed.json  raft/log.db  raft/log.tail  state/
 type directory struct {
 	path string
 	lock *os.File

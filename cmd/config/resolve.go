@@ -38,7 +38,7 @@ func (c *Config) resolve(p *parser) {
 	for i, addr := range n.Join {
 		n.Join[i] = withPort(addr, "7946")
 	}
-	// For one address, package cluster derives the number, because it must check that the address stands for one host.
+	// For one address, package cluster derives the number, because it must check that the address resolves to one host.
 	if n.Expect == 0 && !p.named("cluster.expect") && len(n.Join) != 1 {
 		n.Expect = max(1, int64(len(n.Join)))
 	}
