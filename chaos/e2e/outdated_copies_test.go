@@ -11,6 +11,8 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
 )
 
+const withBackups = "backup: {enabled: true}\n"
+
 // clone copies the data directory of the running first node to a new host that cannot reach it. The clone does not run yet.
 func (d revertible) clone(extra string) revertible {
 	site := d.Sibling("clone", extra)
@@ -30,7 +32,7 @@ func (d revertible) waitBackedUp(tag string) {
 
 // replaceFrom restores the cluster from a store, and makes the new cluster its owner.
 func (d revertible) replaceFrom(name string, store *harness.Directory) revertible {
-	site := d.siblingOn(name, store, "")
+	site := d.siblingOn(name, store, withBackups)
 	site.Restore("latest")
 	site.StartFirst()
 	n := site.Nodes[0]
@@ -113,7 +115,7 @@ func TestEachReplacedClusterPauses(t *testing.T) {
 
 func TestADrillThatTakesOwnershipDoesNotStopTheOriginal(t *testing.T) {
 	t.Parallel()
-	d := newRevertible(t, 1, "")
+	d := newRevertible(t, 1, withBackups)
 	d.waitBackedUp("old")
 	drill := d.replaceFrom("drill", d.store)
 	d.n.WaitForOutput("has taken the primary store", "status")
