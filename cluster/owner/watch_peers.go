@@ -2,12 +2,14 @@ package owner
 
 import (
 	"context"
+	"errors"
 	"slices"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/pontoon-registry/pontoon/blobs"
 	"github.com/pontoon-registry/pontoon/meta"
 	clusterv1 "github.com/pontoon-registry/pontoon/proto/pontoon/cluster/v1"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
@@ -71,6 +73,20 @@ func Layers(ctx context.Context, ledger meta.Ledger, store string) (out []Layer,
 		return err
 	})
 	return out, err
+}
+
+// HasLayers reports whether a store has all the layers.
+func HasLayers(ctx context.Context, store blobs.Store, layers []Layer) (bool, error) {
+	for _, l := range layers {
+		size, err := store.Stat(ctx, l.key)
+		if errors.Is(err, blobs.ErrNotFound) {
+			return false, nil
+		}
+		if err != nil || size != l.size {
+			return false, err
+		}
+	}
+	return true, nil
 }
 
 // pushedDigests returns the layers that the given number of last log entries have pushed, newest first.

@@ -27,8 +27,7 @@ const (
 
 // Prepare checks a region's store and writes its markers. It returns the command that adds the store to the cluster.
 func (r *Regions) Prepare(ctx context.Context, region string) (*metav1.Command, error) {
-	store := r.watched[region]
-	if store == nil {
+	if r.watched[region] == nil {
 		return nil, storeError(region, errNotConfigured)
 	}
 	system, stores, err := r.currentStores(ctx)
@@ -36,22 +35,26 @@ func (r *Regions) Prepare(ctx context.Context, region string) (*metav1.Command, 
 		return nil, err
 	}
 	if !stores.Enabled() {
-		if err := owner.MarkIn(store.Objects, r.cfg.Log).Holds(ctx, system.GetClusterId()); err != nil {
-			return nil, storeError(region, fmt.Errorf("%w: add the region of the cluster's current store first", err))
-		}
+		err = r.checkFirstStore(ctx, system.GetClusterId(), region)
 	}
 	if all := stores.GetStores(); len(all) == 1 { // After a restore, its marker names the old cluster.
-		err = r.mark(ctx, all[0].GetRegion(), false)
+		_, err = r.mark(ctx, all[0].GetRegion(), false)
 	}
 	// A store with recorded copies is not marked again, because a missing marker means that it has lost them.
 	row := stores.Named(region)
-	if err == nil && (row == nil || row.GetState() == metav1.RegionStoreState_REGION_STORE_STATE_NEW) {
-		err = r.mark(ctx, region, true)
+	command := r.change(region, row.GetId(), metav1.RegionStoreStep_REGION_STORE_STEP_ADD)
+	if err == nil && isUnclaimed(row) {
+		command.GetChangeRegionStore().MarkerId, err = r.mark(ctx, region, true)
 	}
 	if err != nil {
 		return nil, err
 	}
-	return r.change(region, row.GetId(), metav1.RegionStoreStep_REGION_STORE_STEP_ADD), nil
+	return command, nil
+}
+
+// isUnclaimed reports whether a row, which may be nil, has no store yet or has lost its store.
+func isUnclaimed(row *metav1.RegionStore) bool {
+	return row == nil || row.GetState() == metav1.RegionStoreState_REGION_STORE_STATE_NEW
 }
 
 func (r *Regions) currentStores(ctx context.Context) (system *metav1.System, stores meta.RegionStores, err error) {
@@ -66,41 +69,46 @@ func (r *Regions) currentStores(ctx context.Context) (system *metav1.System, sto
 	return system, stores, err
 }
 
-// mark writes the ownership marker and the region marker of a store. create allows the creation of a missing directory.
-func (r *Regions) mark(ctx context.Context, region string, create bool) (err error) {
+// mark writes the ownership marker and the region marker of a store, and returns the ID in the latter. byOperator allows the
+// creation of a missing directory, and the use of a store that was declared lost.
+func (r *Regions) mark(ctx context.Context, region string, byOperator bool) (id string, err error) {
 	defer func() { err = storeError(region, err) }()
 	ctx, cancel := context.WithTimeout(ctx, markTimeout)
 	defer cancel()
 	store := r.watched[region]
 	if store == nil {
-		return errNotConfigured
+		return "", errNotConfigured
+	}
+	found := store.readMarker(ctx, byOperator) // first, so that the state is not older than the marker
+	if found.err != nil {
+		return "", found.err
 	}
 	system, stores, err := r.currentStores(ctx)
 	if err != nil {
-		return err
+		return "", err
 	}
-	found, want := store.readMarker(ctx, create), regionMarker{system.GetClusterId(), region}
-	if found.err != nil {
-		return found.err
+	want, err := found.marker.next(system, stores, region, byOperator)
+	if err == nil && byOperator {
+		err = r.checkDistinct(ctx, region)
 	}
-	if other := found.marker; other.Cluster == want.Cluster && other != want && stores.Named(other.Region) != nil {
-		return fmt.Errorf("it is also the store of region %s: give each region its own bucket or directory", other.Region)
+	if err != nil {
+		return "", err
 	}
 	if !meta.Accepts(stores.Named(region)) { // An emptied store must not be claimed while it has recorded copies.
 		err = r.cfg.Claim(ctx, region)
 	} else if err := owner.MarkIn(store.Objects, r.cfg.Log).Holds(ctx, want.Cluster); err != nil {
-		return fmt.Errorf("%w; after a restore, see `pontoon gc take-ownership --help`", err)
+		return "", fmt.Errorf("%w; after a restore, see `pontoon gc take-ownership --help`", err)
 	}
 	if err != nil || found.marker == want {
-		return err
+		return want.ID, err
 	}
 	if err := store.writeMarker(ctx, want, found.version); err != nil {
-		return fmt.Errorf("write %s: %w", regionMarkerName, err)
+		return "", fmt.Errorf("write %s: %w", regionMarkerName, err)
 	}
 	if stores.Enabled() { // All nodes should have seen the markers before the store is used.
 		pace.Sleep(ctx, 2*probeInterval)
 	}
-	return nil
+	return want.ID, nil
 }
 
 // writeMarker replaces the given version of the marker, which is empty if there is none.
@@ -143,14 +151,17 @@ func (r *Regions) Lead(ctx context.Context) error {
 	return nil
 }
 
+// claimLostStores starts to fill the replacements of lost stores.
 func (r *Regions) claimLostStores(ctx context.Context) (failures error) {
 	for _, s := range r.Stores(ctx) {
 		if !errors.Is(s.Err, errDeclaredLost) || r.watched[s.Region].last.Load().err != nil { // Check reports it.
 			continue
 		}
-		err := r.mark(ctx, s.Region, false)
+		id, err := r.mark(ctx, s.Region, false)
 		if err == nil {
-			err = r.propose(ctx, r.change(s.Region, s.ID, metav1.RegionStoreStep_REGION_STORE_STEP_CLAIM))
+			claim := r.change(s.Region, s.ID, metav1.RegionStoreStep_REGION_STORE_STEP_CLAIM)
+			claim.GetChangeRegionStore().MarkerId = id
+			err = r.propose(ctx, claim)
 		}
 		failures = errors.Join(failures, err)
 	}

@@ -26,13 +26,18 @@ const (
 var (
 	errNotConfigured = errors.New("this node has no settings for it: add it to the list `regions`, and restart the node")
 	errNotProbed     = errors.New("it has not responded since this node started")
-	errDeclaredLost  = errors.New("it was declared lost, and is refilled when its bucket or directory exists again")
+	errDeclaredLost  = errors.New("it was declared lost, and is refilled when an empty bucket or directory replaces it")
 )
 
 // regionMarker is the content of regionMarkerName. The zero value means that there is no valid marker.
 type regionMarker struct {
 	Cluster string `json:"cluster"`
 	Region  string `json:"region"`
+	// ID is random, and is recorded in the state. It is empty before meta.StoreIdentityVersion.
+	ID string `json:"id,omitempty"`
+	// Claim is the store ID that the region had, or was to get, when the marker was written. Declaring a store lost changes that ID,
+	// which distinguishes the lost store from a replacement whose claim was interrupted.
+	Claim uint64 `json:"claim,omitempty"`
 }
 
 // watchedStore is a configured regional store.
@@ -123,11 +128,11 @@ func (r *Regions) evaluate(v *meta.View, row *metav1.RegionStore, p *probeResult
 	case p.marker == regionMarker{}:
 		return fmt.Errorf("it lacks the marker %s: check its settings and mount; "+
 			"if it was emptied, see `pontoon region declare-lost --help`", regionMarkerName)
-	case p.marker != regionMarker{system.GetClusterId(), row.GetRegion()}:
+	case p.marker.Cluster != system.GetClusterId() || p.marker.Region != row.GetRegion():
 		return fmt.Errorf("it belongs to region %.80q of cluster %.80q (according to %s): check its settings",
 			p.marker.Region, p.marker.Cluster, regionMarkerName)
 	}
-	return nil
+	return p.marker.checkID(row)
 }
 
 // mayRespond reports whether a read from the store is worth trying. Unlike a write, it need not wait for the first probe.

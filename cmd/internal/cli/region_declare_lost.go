@@ -14,8 +14,9 @@ func newRegionDeclareLost(a *app) *cobra.Command {
 	var acceptLoss bool
 	cmd := &cobra.Command{
 		Use: "declare-lost REGION", Short: "Declare that a region's store is destroyed, so that it is refilled",
-		Long: "Remove the records of all copies in a region's store. The region's nodes refill the store as soon as its bucket or\n" +
-			"directory responds. A store that is only unreachable needs no command: it catches up when it returns.\n\n" +
+		Long: "Remove the records of all copies in a region's store. The region's nodes refill the store as soon as an empty bucket or\n" +
+			"directory replaces it. The old store is used again only after `pontoon region add`.\n" +
+			"A store that is only unreachable needs no command: it catches up when it returns.\n\n" +
 			"The preview lists the images that need a layer that no other usable store has. They must be pushed again.",
 		Example: "  pontoon region declare-lost ap --dry-run\n  pontoon region declare-lost ap", Args: exactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {

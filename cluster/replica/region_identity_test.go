@@ -1,0 +1,105 @@
+package replica
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/pontoon-registry/pontoon/meta"
+)
+
+// withEntry returns a node in eu that is not running, and has another store in the entry of a region.
+func (c *testRegions) withEntry(region string, store *testStore) *Regions {
+	cfg := c.nodes["eu1"].cfg
+	cfg.Stores = maps.Clone(cfg.Stores)
+	cfg.Stores[region] = store.adapter()
+	return NewRegions(cfg)
+}
+
+func expectNotAdded(t *testing.T, node *Regions, region, reason string) {
+	t.Helper()
+	if _, err := node.Prepare(t.Context(), region); !strings.Contains(fmt.Sprint(err), reason) {
+		t.Errorf("adding %s on a node in %s returns %v, want %q", region, node.Home(), err, reason)
+	}
+}
+
+func (c *testRegions) addOn(node *Regions, region string) {
+	c.t.Helper()
+	command, err := node.Prepare(c.t.Context(), region)
+	check(c.t, err)
+	c.do(command)
+}
+
+// REGION-5
+func TestAStoreWithTwoNamesIsNotAdded(t *testing.T) {
+	withRegions(t, 0, "eu1", func(t *testing.T, c *testRegions) {
+		node := c.withEntry("ap", c.primary)
+		for _, region := range []string{"ap", "eu", "us"} {
+			expectNotAdded(t, node, region, "also the store of region ap")
+		}
+		node = c.withEntry("ap", c.regions["us"].testStore)
+		c.addOn(node, "eu")
+		expectNotAdded(t, node, "ap", "also the store of region us")
+		expectNotAdded(t, node, "us", "also the store of region ap")
+		c.addAll()
+	})
+}
+
+// REGION-5
+func TestAnOlderCopyIsNotTheFirstStore(t *testing.T) {
+	withRegions(t, testTransit, "eu1 us1 ap1", func(t *testing.T, c *testRegions) {
+		old, later := c.push(10), c.push(20)
+		check(t, c.claim(t.Context(), "ap"))
+		c.write(c.regions["ap"].Store, old.Key, old.content)
+		for _, node := range c.nodes {
+			expectNotAdded(t, node, "ap", "which is eu")
+		}
+		c.addOn(c.nodes["us1"], "eu")
+		c.addAll()
+		c.expectIn("eu us ap", old, later)
+	})
+}
+
+// REGION-6
+func TestALostStoreIsUsedAgainOnlyOnACommand(t *testing.T) {
+	withRegions(t, testTransit, "eu1", func(t *testing.T, c *testRegions) {
+		l := c.push(10)
+		c.addAll()
+		for _, region := range []string{"ap", "ap", "eu"} {
+			c.must(`change_region_store {region: %q step: REGION_STORE_STEP_LOSE}`, region)
+			time.Sleep(time.Minute)
+			if meta.Accepts(c.stores().Named(region)) {
+				t.Fatalf("the lost store of %s is in use", region)
+			}
+			c.addAll()
+			c.expectIn("eu us ap", l)
+		}
+	})
+}
+
+// REGION-6
+func TestAReplacedStoreIsNotUsedByANodeWithTheOldEntry(t *testing.T) {
+	withRegions(t, testTransit, "eu1 us1", func(t *testing.T, c *testRegions) {
+		c.addAll()
+		c.stops["eu1"]()
+		c.must(`change_region_store {region: "ap" step: REGION_STORE_STEP_LOSE}`)
+		leader := c.withEntry("ap", newTestStore())
+		_, err := leader.Prepare(t.Context(), "ap") // The leader continues a claim that was interrupted.
+		check(t, err)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		var jobs sync.WaitGroup
+		defer jobs.Wait()
+		jobs.Go(func() { leader.Run(ctx) })
+		jobs.Go(func() { leader.Lead(ctx) })
+		time.Sleep(30 * time.Second)
+		check(t, leader.Check(ctx))
+		if err := c.nodes["us1"].Check(ctx); !strings.Contains(fmt.Sprint(err), "has been replaced") {
+			t.Errorf("the old store: %v", err)
+		}
+	})
+}
