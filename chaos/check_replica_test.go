@@ -14,10 +14,20 @@ import (
 
 // completeIndex returns the log index up to which the replica's marker reports it as complete, or 0.
 func (s *replicaStore) completeIndex() uint64 {
-	var marker struct{ Complete, Backups struct{ Index uint64 } }
+	var marker struct {
+		Complete, Backups struct{ Index uint64 }
+		Pointer           struct{ ID string }
+	}
 	body, err := os.ReadFile(filepath.Join(s.Root, s.Name, "_objects", "pontoon-replica.json"))
 	if err != nil || json.Unmarshal(body, &marker) != nil {
 		return 0
+	}
+	series, _ := filepath.Glob(filepath.Join(s.Root, s.Name, "pontoon-marker", marker.Pointer.ID, "[0-9]*")) // the pattern is valid
+	if marker.Pointer.ID != "" && len(series) > 0 {
+		body, err = os.ReadFile(series[0])
+		if err != nil || json.Unmarshal(body, &marker) != nil {
+			return 0
+		}
 	}
 	return min(marker.Complete.Index, marker.Backups.Index) // Entries after the archived log are only clock ticks.
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"iter"
 	"slices"
+	"strings"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/service/s3"
@@ -27,10 +28,11 @@ func (a *Archive) Put(ctx context.Context, name string, body []byte) error {
 	if err := blobs.ValidateArchived(name, body); err != nil {
 		return fmt.Errorf("put: %w", err)
 	}
-	_, err := a.b.putIfAbsent(ctx, &s3.PutObjectInput{
-		Key: aws.String(a.b.prefix + name), StorageClass: types.StorageClass(a.b.config.StorageClass),
-	}, body)
-	if err != nil {
+	in := &s3.PutObjectInput{Key: aws.String(a.b.prefix + name)}
+	if !strings.HasPrefix(name, auxiliaryPrefix+"marker/") { // Colder classes charge extra for small objects that are read often.
+		in.StorageClass = types.StorageClass(a.b.config.StorageClass)
+	}
+	if _, err := a.b.putIfAbsent(ctx, in, body); err != nil {
 		return fmt.Errorf("put %s: %w", name, err)
 	}
 	return nil

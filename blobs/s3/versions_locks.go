@@ -49,7 +49,7 @@ func (b *bucket) readDefaultRetention(ctx context.Context) (r defaultRetention, 
 	return r, nil
 }
 
-// MaintainVersions extends the locks of the layers and archived objects for which needed returns true to the bucket's default
+// MaintainVersions extends the locks of the objects for which needed returns true to the bucket's default
 // retention, if less than half of it remains. It calls needed concurrently. It also deletes the unlocked old versions of
 // blobs.Objects, of which every write leaves one. An error for one object does not stop the others.
 func (s *Store) MaintainVersions(ctx context.Context, needed func(key string) (bool, error)) error {
@@ -72,14 +72,19 @@ func (s *Store) MaintainVersions(ctx context.Context, needed func(key string) (b
 			case v.isMarker:
 			case s.kindOf(v) != mutableObject:
 				work = append(work, v)
+			case s.isOldProbe(v, r):
+				work = append(work, v)
 			case v.key != replaced: // It is kept even behind a delete marker, for Undelete.
 				replaced = v.key
+				if v.isLatest {
+					work = append(work, v)
+				}
 			case time.Since(v.modified) > r.period:
 				work = append(work, v)
 			}
 		}
 		err = eachVersion(work, func(v version) error {
-			if s.kindOf(v) == mutableObject {
+			if s.isOldProbe(v, r) || (s.kindOf(v) == mutableObject && !v.isLatest) {
 				return s.deleteVersion(ctx, v)
 			}
 			if r.period == 0 {
@@ -96,6 +101,11 @@ func (s *Store) MaintainVersions(ctx context.Context, needed func(key string) (b
 		first = cmp.Or(first, err)
 	}
 	return first
+}
+
+// isOldProbe reports whether v is left from a test of conditional writes, which could not delete it because of its lock.
+func (b *bucket) isOldProbe(v version, r defaultRetention) bool {
+	return strings.HasPrefix(v.key, b.prefix+objectsPrefix+auxiliaryPrefix+"probe-") && time.Since(v.modified) > r.period+time.Hour
 }
 
 func (b *bucket) extendLock(ctx context.Context, v version, r defaultRetention) error {

@@ -15,7 +15,7 @@
 // The object with the marker's name is either the marker or a pointer to it:
 //
 //	the store can                   the object is    the marker is
-//	replace an object by version    the marker       replaced in place
+//	replace an object by version    the marker       replaced in place, until [Markers.StopRewriting] moves it to a series
 //	only create an absent object    a pointer        the highest of a numbered series of objects in the store
 //	do neither                      a pointer        an object in a marker location, which the operator configures
 //
@@ -32,11 +32,13 @@
 //     result of the test holds until the process ends, so that repeating it cannot turn a failure into a success.
 //   - OWNER-3: only one write of each number of a series succeeds, even after that number has been deleted. A store may stop
 //     enforcing its condition, as Alibaba OSS does when versioning is enabled, so the condition is tested again around each
-//     write and after each read that authorizes a delete.
+//     write and after each read that authorizes a delete. That is unnecessary if the store also replaces by version.
 //   - OWNER-4: a cluster that cannot follow a pointer deletes nothing, and does not replace the pointer. Earlier releases
-//     read it as the marker of another incarnation.
-//   - OWNER-5: a running cluster creates or moves its marker only when an operator takes ownership. That is also required
-//     before the first delete from a store that is known to have ignored conditions.
+//     read it as the marker of another incarnation. The marker of a replica whose series is empty counts as missing.
+//   - OWNER-5: a running cluster creates its marker, or moves an unprotected one, only when an operator takes ownership. That is
+//     also required before the first delete from a store that is known to have ignored conditions.
+//   - OWNER-6: after [Markers.StopRewriting], no object of a bucket is rewritten regularly. Some services limit the versions of
+//     an object, and a locked bucket keeps them all.
 //   - A store that does not respond leaves the last known state unchanged.
 //
 // # Non-guarantees

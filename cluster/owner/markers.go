@@ -18,6 +18,8 @@ type MarkersConfig struct {
 	Archive blobs.Archive
 	// Overwrite writes an object of Objects without a condition. It is set for S3 services, whose conditions vary.
 	Overwrite func(ctx context.Context, name string, body []byte) error
+	// Delete deletes an object of Objects. It is set for buckets, which may keep a version of each write.
+	Delete func(ctx context.Context, name string) error
 	// Setting is the configuration section of the marker location, for messages. It is empty if there can be none.
 	Setting string
 	// Location is the marker location, or nil if the operator has configured none.
@@ -42,11 +44,16 @@ type Markers struct {
 	// replaces is the result of probeReplace, and onceIgnored its finding about the past.
 	replaces    *proof
 	onceIgnored atomic.Bool
+	// finalized is the argument of StopRewriting, or nil. acceptedProbe is true if the store has ignored the condition of TryToWrite.
+	finalized     func() bool
+	acceptedProbe atomic.Bool
 }
 
 // NewMarkers returns the markers of a store. It sends no request.
 func NewMarkers(c MarkersConfig) *Markers {
-	return &Markers{cfg: c, series: newSeries(c.Archive), replaces: newProof()}
+	m := &Markers{cfg: c, series: newSeries(c.Archive), replaces: newProof()}
+	m.series.hasConditions = m.hasConditions
+	return m
 }
 
 // Protector is a blobs.Objects that can tell whether conditional writes protect an object. A decorator of Markers must
@@ -153,7 +160,7 @@ func (m *Markers) probe(ctx context.Context) error {
 	if m.cfg.Overwrite != nil {
 		rounds = raceRounds
 	}
-	onceIgnored, err := probeReplace(ctx, m.cfg.Objects, rounds)
+	onceIgnored, err := m.probeReplace(ctx, rounds)
 	m.onceIgnored.Store(onceIgnored)
 	if d := new(defect); errors.As(err, &d) && d.racy && m.cfg.Overwrite != nil {
 		_ = m.cfg.Overwrite(ctx, probeName, []byte(ignoredMatchBody)) // The defect counts even if its evidence is not kept.
@@ -239,6 +246,9 @@ func (m *Markers) read(ctx context.Context, name string) (s stored, err error) {
 // Get implements blobs.Objects.
 func (m *Markers) Get(ctx context.Context, name string) (body []byte, version string, err error) {
 	s, err := m.read(ctx, name)
+	if isEmptiedReplica(s, err) {
+		return nil, "", fmt.Errorf("get %s: %w", name, blobs.ErrNotFound)
+	}
 	if err != nil {
 		return nil, "", err
 	}
@@ -248,6 +258,14 @@ func (m *Markers) Get(ctx context.Context, name string) (body []byte, version st
 // PutIfAbsent implements blobs.Objects. If no mechanism protects the marker, it is written in place all the same: it then
 // authorizes no delete, but keeps a second cluster from starting.
 func (m *Markers) PutIfAbsent(ctx context.Context, name string, body []byte) (string, error) {
+	version, err := m.create(ctx, name, body)
+	if name == replicaMarkName && errors.Is(err, blobs.ErrExists) {
+		return m.recreateReplicaMarker(ctx, body, err)
+	}
+	return version, err
+}
+
+func (m *Markers) create(ctx context.Context, name string, body []byte) (string, error) {
 	if m.driverSuffices() {
 		return m.cfg.Objects.PutIfAbsent(ctx, name, body)
 	}
@@ -293,7 +311,7 @@ func (m *Markers) PutIfMatch(ctx context.Context, name string, body []byte, vers
 		return "", protection
 	}
 	if used == inPlace && !move {
-		return m.cfg.Objects.PutIfMatch(ctx, name, body, version)
+		return m.replaceInPlace(ctx, name, body, version)
 	}
 	s, err := m.read(ctx, name)
 	switch {
@@ -304,5 +322,9 @@ func (m *Markers) PutIfMatch(ctx context.Context, name string, body []byte, vers
 	case move:
 		return m.move(ctx, name, body, s)
 	}
-	return m.replaceTarget(ctx, *s.to, body, version)
+	next, err := m.replaceTarget(ctx, *s.to, body, version)
+	if err == nil {
+		m.updatePointerOwner(ctx, name, s, body)
+	}
+	return next, err
 }

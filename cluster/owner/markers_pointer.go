@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"math"
 	"regexp"
+	"strconv"
 	"strings"
 
 	"github.com/pontoon-registry/pontoon/blobs"
@@ -30,7 +31,7 @@ type pointer struct {
 }
 
 // pointerObject is the stored form of a pointer. Its Ownership is for readers that do not follow pointers, such as Watch and
-// earlier releases: they see the store of the first owner, in an incarnation that no cluster has (OWNER-4).
+// earlier releases: they see the store of the owner that wrote the pointer, in an incarnation that no cluster has (OWNER-4).
 type pointerObject struct {
 	Ownership
 	Pointer *pointer `json:"pointer"`
@@ -60,12 +61,21 @@ func (p pointer) encode(marker []byte) ([]byte, error) {
 	return body, nil
 }
 
-// version returns the version of the marker whose target has the version inner.
-func (p pointer) version(inner string) string {
+// version returns the version of the marker whose target has the version inner. That of a series includes a checksum, because
+// numbers recur after a store was rolled back.
+func (p pointer) version(inner string, body []byte) string {
 	if p.Location == "" {
-		return string(inSeries) + p.ID + ":" + inner
+		return fmt.Sprintf("%s%s/%x:%s", inSeries, p.ID, sha256.Sum256(body), inner)
 	}
 	return string(inLocation) + p.ID + ":" + inner
+}
+
+// nextInSeries returns the name of the object that will replace a version, if that is a version of a series.
+func nextInSeries(version string) (name string, ok bool) {
+	used, inner := parseVersion(version)
+	id, _, _ := strings.Cut(strings.TrimPrefix(version, string(inSeries)), "/")
+	n, err := strconv.ParseUint(inner, 10, 64)
+	return seriesName(id, n+1), used == inSeries && err == nil
 }
 
 // danglingError means that a pointer cannot be followed with this node's configuration. It is not blobs.ErrNotFound,
@@ -97,7 +107,7 @@ func (m *Markers) follow(ctx context.Context, name string, p pointer, anchor []b
 		if body, version, err = m.series.newest(ctx, p.ID); errors.Is(err, blobs.ErrNotFound) {
 			return nil, "", dangling("the marker is kept in %s%s/, which is empty", targetPrefix, p.ID)
 		}
-		return body, p.version(version), err
+		return body, p.version(version, body), err
 	case l == nil:
 		return nil, "", dangling("the marker is kept in %.300q: set %s to that location on every node", p.Location, setting)
 	case l.Name != p.Location:
@@ -110,7 +120,7 @@ func (m *Markers) follow(ctx context.Context, name string, p pointer, anchor []b
 		return nil, "", dangling("the marker is kept in %q (%s), but this node does not find it there: "+
 			"check that every node mounts or reaches the same location", l.Name, setting)
 	}
-	return body, p.version(version), m.explainLocation(err)
+	return body, p.version(version, body), m.explainLocation(err)
 }
 
 // newPointer returns a pointer to a target that does not exist yet.
@@ -125,10 +135,10 @@ func (m *Markers) newPointer(id string, target mechanism) pointer {
 func (m *Markers) createTarget(ctx context.Context, p pointer, body []byte) (version string, err error) {
 	if p.Location == "" {
 		version, err = m.series.create(ctx, p.ID, 1, body)
-		return p.version(version), m.explain(err)
+		return p.version(version, body), m.explain(err)
 	}
 	version, err = m.cfg.Location.Markers.PutIfAbsent(ctx, targetPrefix+p.ID, body)
-	return p.version(version), m.explainLocation(err)
+	return p.version(version, body), m.explainLocation(err)
 }
 
 // replaceTarget replaces the marker to which p points. The caller has just read it with the given version.
@@ -136,10 +146,10 @@ func (m *Markers) replaceTarget(ctx context.Context, p pointer, body []byte, ver
 	_, inner := parseVersion(version)
 	if p.Location == "" {
 		next, err = m.series.replace(ctx, p.ID, inner, body)
-		return p.version(next), m.explain(err)
+		return p.version(next, body), m.explain(err)
 	}
 	next, err = m.cfg.Location.Markers.PutIfMatch(ctx, targetPrefix+p.ID, body, inner)
-	return p.version(next), m.explainLocation(err)
+	return p.version(next, body), m.explainLocation(err)
 }
 
 // createBehindPointer creates a marker and then its pointer, so that a pointer never lacks its target.

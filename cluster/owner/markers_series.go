@@ -27,17 +27,19 @@ const (
 	pruneTimeout = 5 * time.Second
 )
 
-// series keeps a marker as numbered objects in a store that can only create absent objects. Of two writers that have read
+// series keeps a marker as numbered objects, each of which is written only once. Of two writers that have read
 // number n, only one creates n+1 (OWNER-3). A read takes three requests, and one more listing if the process has not read the
 // series recently, however long the series is.
 //
 // A replica's marker changes a million times a year, so old objects must be deleted. A writer that was suspended could then
 // create a deleted number again. Checkpoints are therefore never deleted, and the rest of a block is deleted only after the
 // checkpoint of the second next block exists. Each read and write ends by checking that this checkpoint does not exist yet.
-// The store, such as Alibaba OSS or Tencent COS, thus keeps the newest 1,000 to 2,000 objects, and one of every 1,000 older ones.
+// The store thus keeps the newest 1,000 to 2,000 objects, and one of every 1,000 older ones.
 type series struct {
 	archive blobs.Archive
 	creates *proof
+	// hasConditions reports whether the store has the standard conditions, which no setting of a bucket disables. It may be nil.
+	hasConditions func(context.Context) bool
 
 	// mu guards known, which holds a number that was the newest, by series ID.
 	mu    sync.Mutex
@@ -78,14 +80,17 @@ func (s *series) prune(ctx context.Context, id string, n uint64) {
 	_ = s.archive.Delete(ctx, names...) // Leftover objects are harmless.
 }
 
-// check returns nil if the store rejects overwrites now. Each call sends a request, unless a defect is known.
+// check returns nil if the store rejects overwrites now. Each call sends a request, unless a defect is known or the store
+// has the standard conditions.
 func (s *series) check(ctx context.Context) error {
 	if s.archive == nil {
 		return &defect{text: "the store cannot hold a numbered marker"}
 	}
-	return s.creates.run(ctx,
-		func(ctx context.Context) error { return probeCreate(ctx, s.archive, raceRounds) },
-		func(ctx context.Context) error { return expectOverwriteRejected(ctx, s.archive, seriesProbeName) })
+	again := func(ctx context.Context) error { return expectOverwriteRejected(ctx, s.archive, seriesProbeName) }
+	if s.hasConditions != nil && s.hasConditions(ctx) {
+		again = nil
+	}
+	return s.creates.run(ctx, func(ctx context.Context) error { return probeCreate(ctx, s.archive, raceRounds) }, again)
 }
 
 // newest returns the body and the number of the newest object, or blobs.ErrNotFound. A listing may be out of date, so only a

@@ -84,10 +84,11 @@ func (p *proof) run(ctx context.Context, test, again func(context.Context) error
 	return err
 }
 
-// probeReplace tests that objects enforces both conditions, with up to the given number of races. Some stores ignore a
+// probeReplace tests that the store enforces both conditions, with up to the given number of races. Some stores ignore a
 // condition, so that a marker protects nothing. Others reject the version that they returned themselves, so that a marker
 // could never be updated. onceIgnored is true if the store passes, but has failed an earlier test.
-func probeReplace(ctx context.Context, objects blobs.Objects, rounds int) (onceIgnored bool, err error) {
+func (m *Markers) probeReplace(ctx context.Context, rounds int) (onceIgnored bool, err error) {
+	objects := m.cfg.Objects
 	_, err = objects.PutIfAbsent(ctx, probeName, []byte("pontoon tries whether conditions hold\n"))
 	if err == nil { // The object exists now, so a second write must be rejected.
 		_, err = objects.PutIfAbsent(ctx, probeName, []byte(ignoredAbsentBody))
@@ -99,11 +100,22 @@ func probeReplace(ctx context.Context, objects blobs.Objects, rounds int) (onceI
 	if err := expectRejection("if it matches", err, blobs.ErrChanged); err != nil {
 		return false, err
 	}
-	err = repeatRace(rounds, func() (err error) {
-		onceIgnored, err = raceToReplace(ctx, objects)
-		return err
-	})
-	return onceIgnored, err
+	body, _, err := objects.Get(ctx, probeName)
+	if err != nil {
+		return false, fmt.Errorf("test a conditional write: %w", err)
+	}
+	prefix := "pontoon tries whether conditions hold: "
+	for _, evidence := range []string{ignoredAbsentBody, ignoredMatchBody, ignoredWriteBody} {
+		if bytes.HasPrefix(body, []byte(evidence)) {
+			prefix, onceIgnored = evidence, true
+		}
+	}
+	name, remove := m.newProbe(ctx)
+	defer remove()
+	if _, err := objects.PutIfAbsent(ctx, name, body); err != nil && !errors.Is(err, blobs.ErrExists) {
+		return false, fmt.Errorf("test a conditional write: %w", err)
+	}
+	return onceIgnored, repeatRace(rounds, func() error { return raceToReplace(ctx, objects, name, prefix) })
 }
 
 // repeatRace calls round until it fails, at most rounds times.
@@ -120,33 +132,27 @@ func repeatRace(rounds int, round func() error) error {
 }
 
 // raceToReplace makes several concurrent writes for one version, as two clusters would for the marker. Exactly one must
-// succeed. The new body keeps the evidence that a condition was ignored.
-func raceToReplace(ctx context.Context, objects blobs.Objects) (onceIgnored bool, err error) {
+// succeed. The new body starts with prefix, which keeps the evidence that a condition was ignored.
+func raceToReplace(ctx context.Context, objects blobs.Objects, name, prefix string) error {
 	var rejected string
 	for range maxDisturbedRaces {
-		body, version, err := objects.Get(ctx, probeName)
+		_, version, err := objects.Get(ctx, name)
 		if err != nil {
-			return false, fmt.Errorf("test a conditional write: %w", err)
+			return fmt.Errorf("test a conditional write: %w", err)
 		}
 		if version == rejected {
-			return false, &defect{text: "the store rejects a conditional write although the version matches"}
-		}
-		prefix := "pontoon tries whether conditions hold: "
-		for _, evidence := range []string{ignoredAbsentBody, ignoredMatchBody, ignoredWriteBody} {
-			if bytes.HasPrefix(body, []byte(evidence)) {
-				prefix, onceIgnored = evidence, true
-			}
+			return &defect{text: "the store rejects a conditional write although the version matches"}
 		}
 		won, err := race(blobs.ErrChanged, func(nonce string) error {
-			_, err := objects.PutIfMatch(ctx, probeName, []byte(prefix+nonce+"\n"), version)
+			_, err := objects.PutIfMatch(ctx, name, []byte(prefix+nonce+"\n"), version)
 			return err
 		})
 		if won || err != nil {
-			return onceIgnored, err
+			return err
 		}
 		rejected = version
 	}
-	return false, fmt.Errorf("test a conditional write: other nodes keep changing %s: %w", probeName, blobs.ErrUnavailable)
+	return fmt.Errorf("test a conditional write: other nodes keep changing %s: %w", name, blobs.ErrUnavailable)
 }
 
 // race calls put concurrently, and reports whether one call succeeded. The others must return lost. Some stores check the
@@ -223,11 +229,16 @@ func expectOverwriteRejected(ctx context.Context, archive blobs.Archive, name st
 // TryToWrite checks that the credentials allow writing, with a write whose condition always fails. It leaves no object
 // behind, and no version in a versioned bucket.
 func TryToWrite(ctx context.Context, objects blobs.Objects) error {
-	_, err := objects.PutIfMatch(ctx, probeName, []byte(ignoredWriteBody), probeVersion)
+	_, err := tryToWrite(ctx, objects, probeName)
+	return err
+}
+
+func tryToWrite(ctx context.Context, objects blobs.Objects, name string) (accepted bool, err error) {
+	_, err = objects.PutIfMatch(ctx, name, []byte(ignoredWriteBody), probeVersion)
 	for _, expected := range []error{blobs.ErrChanged, blobs.ErrNotFound, blobs.ErrUnsupported} {
 		if errors.Is(err, expected) {
-			return nil
+			return false, nil
 		}
 	}
-	return err
+	return err == nil, err
 }

@@ -440,7 +440,7 @@ func (w *Watch) observe(ctx context.Context, keys []string) (Sight, error) {
 	return sight, err
 }
 
-// currentOwner returns the owner of a store whose marker or pointer names the cluster named. A pointer keeps the name of the
+// currentOwner returns the owner of a store whose marker or pointer names the cluster named. A pointer may keep the name of the
 // first owner, so it is followed if that is another cluster. Otherwise the watch does not depend on a marker location.
 func (w *Watch) currentOwner(ctx context.Context, store *Store, named string) string {
 	if ours, err := w.cluster.Ours(); err != nil || named == "" || slices.Contains(ours, named) || store.Markers == nil {

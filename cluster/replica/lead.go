@@ -71,6 +71,8 @@ type term struct {
 	filled atomic.Uint64
 	// copiedBackup is the ID of the last backup that copySnapshots has copied. Only that step uses it.
 	copiedBackup string
+	// markersDeleted is when deleteOldMarkers last succeeded. Only that step uses it.
+	markersDeleted time.Time
 
 	mu sync.Mutex // guards the fields below
 	// position and log are the progress of copying the backups. complete is the moment that the marker reports.
@@ -162,6 +164,7 @@ func (r *Replica) runTerm(ctx context.Context) error {
 	steps.Go(func() { t.repeat(ctx, "copy backups to the replica", slowRetryDelay, t.copySnapshots) })
 	steps.Go(func() { t.repeat(ctx, "compare and clean up the replica", slowRetryDelay, (&maintenance{term: t}).run) })
 	steps.Go(func() { t.repeat(ctx, "maintain versions and locks", slowRetryDelay, (&protector{term: t}).run) })
+	steps.Go(func() { t.repeat(ctx, "delete old markers", slowRetryDelay, t.deleteOldMarkers) })
 	return t.publish(ctx, marker, version)
 }
 

@@ -9,6 +9,7 @@ import (
 
 	"github.com/pontoon-registry/pontoon/blobs"
 	"github.com/pontoon-registry/pontoon/cluster/backup"
+	"github.com/pontoon-registry/pontoon/cluster/owner"
 	"github.com/pontoon-registry/pontoon/meta"
 	"github.com/pontoon-registry/pontoon/meta/health"
 )
@@ -112,6 +113,9 @@ func (p *protector) run(ctx context.Context) error {
 
 // isNeeded reports whether a restore of the current state needs an object of the replica.
 func (p *protector) isNeeded(ctx context.Context, key string) (needed bool, err error) {
+	if key == "_objects/"+MarkerName { // No write renews the lock of a pointer.
+		return true, nil
+	}
 	if strings.HasPrefix(key, backup.Prefix) {
 		return p.snapshot.Needs(key), nil
 	}
@@ -137,6 +141,22 @@ func (r *Replica) keepFor(ctx context.Context) (time.Duration, error) {
 		return r.cfg.KeepFor, err
 	}
 	return max(r.cfg.KeepFor, retention+lockMargin), nil
+}
+
+// deleteOldMarkers deletes the old objects of the marker whose locks have ended, once in each compareInterval.
+func (t *term) deleteOldMarkers(ctx context.Context) error {
+	if time.Since(t.markersDeleted) < compareInterval {
+		return nil
+	}
+	keep, err := t.keepFor(ctx)
+	if err != nil {
+		return err
+	}
+	if err := owner.DeleteLeftovers(ctx, t.cfg.Replica.Archive, time.Now().Add(-max(keep, lockMargin))); err != nil {
+		return err
+	}
+	t.markersDeleted = time.Now()
+	return nil
 }
 
 // withoutLocked returns those of the deleted layers that are gone. The others are locked, and stay queued for the next sweep.

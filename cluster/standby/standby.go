@@ -74,6 +74,8 @@ type Standby struct {
 	damaged damagedSnapshot
 	// nextFallBack is when older snapshots may be tried again. working guards it.
 	nextFallBack time.Time
+	// polled is cfg.Objects, for updates. working guards it.
+	polled blobs.Objects
 
 	mu sync.Mutex // guards cfg.SecretIDs and the fields below; except for unserved, their writers also hold working
 	// current is nil until a state has been loaded. arrivals and asOf describe it.
@@ -133,6 +135,7 @@ func Open(c Config) (*Standby, error) {
 	return &Standby{
 		cfg:           c,
 		maxAge:        c.MaxAge,
+		polled:        owner.Polled(c.Objects),
 		replaced:      make(chan struct{}),
 		unserved:      map[string]unservedLayer{},
 		unservedAdded: make(chan struct{}, 1),
@@ -186,12 +189,16 @@ func (s *Standby) storeOwner(ctx context.Context) (string, error) {
 }
 
 func (s *Standby) readMarker(ctx context.Context) (replica.Marker, error) {
+	return s.readMarkerFrom(ctx, s.cfg.Objects)
+}
+
+func (s *Standby) readMarkerFrom(ctx context.Context, objects blobs.Objects) (replica.Marker, error) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	if err := s.cfg.Prepare(); err != nil {
 		return replica.Marker{}, err
 	}
-	m, _, err := replica.ReadMarker(ctx, s.cfg.Objects)
+	m, _, err := replica.ReadMarker(ctx, objects)
 	if err == nil {
 		return m, nil
 	}
@@ -230,7 +237,7 @@ func (s *Standby) checkSecret(m replica.Marker) error {
 
 // update reads the marker, and brings the state to its position.
 func (s *Standby) update(ctx context.Context) error {
-	m, err := s.readMarker(ctx)
+	m, err := s.readMarkerFrom(ctx, s.polled)
 	if err != nil {
 		s.setWarnings(ctx, nil)
 		return err

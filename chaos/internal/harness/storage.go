@@ -185,13 +185,14 @@ const (
 	objectsPrefix = "_objects/"
 	backupPrefix  = "pontoon-backup/"
 	AuditPrefix   = "pontoon-audit/"
+	markerPrefix  = "pontoon-marker/"
 	probePrefix   = "pontoon-probe/"
 )
 
 // IsLayerKey reports whether a key can hold a layer.
 func IsLayerKey(key string) bool {
 	dir, _, _ := strings.Cut(key, "/")
-	return !slices.Contains([]string{objectsPrefix, backupPrefix, AuditPrefix, probePrefix}, dir+"/")
+	return !slices.Contains([]string{objectsPrefix, backupPrefix, AuditPrefix, markerPrefix, probePrefix}, dir+"/")
 }
 
 // Inventory is a Store whose content a test can examine.

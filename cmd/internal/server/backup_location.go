@@ -109,7 +109,7 @@ func OpenDirectoryArchive(ctx context.Context, dir string) (StoredBackups, error
 	if err != nil {
 		return StoredBackups{}, fmt.Errorf("open the backup directory: %w", err)
 	}
-	return StoredBackups{s.Archive(), s, s.Close}, nil
+	return StoredBackups{s.Archive(), s, s.Close}.withMarkers(ctx, nil) // It may be the copy of a bucket.
 }
 
 // nopWatcher is a blobs.Watcher for commands that record no metrics.

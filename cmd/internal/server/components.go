@@ -31,6 +31,7 @@ func (r *registry) components() []component {
 		{onMember, r.openStoreRoles, func() { r.addNodeJob(untilShutdown, "store-roles", r.watchStoreRoles) }},
 		{onMember, r.openRegionStores, nil},
 		{onMember, r.openNode, nil},
+		{onMember, r.stopRewritingMarkers, nil},
 		{onMember, r.openRegions, r.addRegionJobs},
 		{onMember, r.openJoins, nil},
 		{onStandby, r.openStandby, func() {

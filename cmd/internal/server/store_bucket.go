@@ -6,7 +6,6 @@ import (
 
 	"github.com/pontoon-registry/pontoon/blobs"
 	"github.com/pontoon-registry/pontoon/blobs/ahead"
-	"github.com/pontoon-registry/pontoon/cluster/owner"
 	"github.com/pontoon-registry/pontoon/cmd/config"
 	"github.com/pontoon-registry/pontoon/cmd/internal/bucket"
 )
@@ -26,7 +25,7 @@ func openBucket(ctx context.Context, c config.StorageConfig, watch storageMetric
 	watch.Opened(false)
 	breaker := blobs.NewBreaker(limited, b.Probe, watch)
 	readAhead := ahead.New(blobs.Retry(breaker, watch), b, memory/4) // the rest of the memory is reserved for uploads
-	return &store{
+	s := &store{
 		blobs:        readAhead,
 		objects:      b.Driver,
 		deleteObject: b.DeleteObject,
@@ -38,10 +37,11 @@ func openBucket(ctx context.Context, c config.StorageConfig, watch storageMetric
 		check:        b.Check,
 		close:        b.Close,
 		inspect:      b.Inspect,
-		probeWrite:   func(ctx context.Context, _ string) error { return owner.TryToWrite(ctx, b.Driver) },
 		explain:      b.Refusal,
 		health:       health,
 		unsuitable:   settings.Unfit(),
 		bucket:       b,
-	}, nil
+	}
+	s.probeWrite = func(ctx context.Context, _ string) error { return s.markers.TryToWrite(ctx) }
+	return s, nil
 }

@@ -4,12 +4,15 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
 
 	"github.com/pontoon-registry/pontoon/blobs"
 	"github.com/pontoon-registry/pontoon/blobs/fs"
 	"github.com/pontoon-registry/pontoon/cluster/owner"
 	"github.com/pontoon-registry/pontoon/cmd/config"
 	"github.com/pontoon-registry/pontoon/cmd/internal/bucket"
+	"github.com/pontoon-registry/pontoon/meta"
 )
 
 // markerLocation is the open bucket or directory of storage.marker or replica.marker. The zero value means none.
@@ -69,7 +72,24 @@ func newMarkers(driver blobs.Objects, archive blobs.Archive, section string, loc
 	}); ok {
 		c.Overwrite = s3.Overwrite
 	}
+	if b, ok := driver.(bucket.Driver); ok {
+		c.Delete = b.DeleteObject
+	}
 	return owner.NewMarkers(c)
+}
+
+// stopRewritingMarkers applies OWNER-6 to all configured stores, from the moment at which the upgrade is finalized.
+func (r *registry) stopRewritingMarkers(context.Context) error {
+	finalized := func() bool {
+		system, _ := r.node.System() // Health checks report an unreadable state.
+		return system.GetVersion() >= meta.StoreIdentityVersion
+	}
+	for _, s := range slices.AppendSeq(r.roles.stores[:], maps.Values(r.regionStores)) {
+		if s != nil {
+			s.markers.StopRewriting(finalized)
+		}
+	}
+	return nil
 }
 
 // openMarkers makes s.objects follow and protect the markers of the store in the given section.
