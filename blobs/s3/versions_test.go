@@ -255,6 +255,17 @@ func TestMaintainVersionsExtendsLocksThatEndSoon(t *testing.T) {
 	}
 }
 
+func TestMaintainVersionsExtendsTheLockOfAPointer(t *testing.T) {
+	b, ctx := newLockedBucket(t, 10, Config{}), t.Context()
+	_, err := b.replica.PutIfAbsent(ctx, "marker", []byte("pointer"))
+	b.check(err)
+	b.lock(objectsPrefix+"marker", types.ObjectLockRetentionModeCompliance, time.Now().Add(time.Hour))
+	b.check(b.replica.MaintainVersions(ctx, func(key string) (bool, error) { return key == "_objects/marker", nil }))
+	if _, until, err := b.plain.readLock(ctx, b.versions(objectsPrefix + "marker")[0]); err != nil || time.Until(until) < 9*24*time.Hour {
+		t.Errorf("locked until %v: %v", until, err)
+	}
+}
+
 func TestInspectAcceptsLocksOnAReplica(t *testing.T) {
 	b := newLockedBucket(t, 1, Config{})
 	for s, want := range map[*Store][]string{b.plain: {"versioning", "objectlock"}, b.replica: nil} {
