@@ -36,6 +36,9 @@ type membership struct {
 	// leaving is set during leave, when the removal is expected.
 	leaving atomic.Bool
 
+	// began is when the process opened the node.
+	began time.Time
+
 	// leaderSeen is when a leader was last known, and members are the members at the last check. Only watch accesses
 	// them.
 	leaderSeen time.Time
@@ -233,11 +236,27 @@ func (m *membership) wasLeftBehind(ctx context.Context) bool {
 			continue
 		}
 		d, err := m.peers.describe(ctx, p.ID)
-		if err == nil && d.GetClusterId() == ident.ClusterID && d.GetIncarnation() > ident.Incarnation && !d.GetGuest() {
-			return true
+		if err == nil && d.GetClusterId() == ident.ClusterID && d.GetIncarnation() > ident.Incarnation {
+			return !d.GetGuest() || !m.ranBefore(ctx, min(time.Duration(d.GetUptime()), establishedAfter))
 		}
 	}
 	return false
+}
+
+// establishedAfter is the uptime by which a node that returned after a recovery would have stopped.
+const establishedAfter = time.Minute
+
+// ranBefore reports whether this node, or a peer of its incarnation, has been running for longer than uptime. A recovery that
+// began next to such a node is a drill until an operator resumes it.
+func (m *membership) ranBefore(ctx context.Context, uptime time.Duration) bool {
+	ident := m.dir.currentIdentity()
+	return time.Since(m.began) > uptime || slices.ContainsFunc(m.gossip.Peers(), func(p gossip.Peer) bool {
+		if p.ClusterID != ident.ClusterID || p.Incarnation != ident.Incarnation {
+			return false
+		}
+		d, err := m.peers.describe(ctx, p.ID)
+		return err != nil || time.Duration(d.GetUptime()) > uptime // A departure is final, so it needs every response.
+	})
 }
 
 // checkRemoved handles the Membership request that wasRemoved sends from the node caller.

@@ -114,9 +114,11 @@ func (r *roster) version() uint32 {
 }
 
 // isGuest reports whether the recovery that began an incarnation may be a drill: it is not applied yet, or not resumed.
+// Below command version 12, the state does not record the resuming.
 func (r *roster) isGuest(incarnation uint64) bool {
 	system, _ := systemOf(r.state) // A new state has no such row.
-	return memberIncarnation(system) < incarnation || system.GetRecovered().GetPaused()
+	unrecorded := meta.IsGuestLife(system.GetLife()) && system.GetRecovered() == nil
+	return memberIncarnation(system) < incarnation || unrecorded || system.GetRecovered().GetPaused()
 }
 
 // isOutdated reports whether the local state records that the cluster is paused, because its stores have a newer state.

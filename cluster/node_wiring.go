@@ -1,6 +1,8 @@
 package cluster
 
 import (
+	"time"
+
 	"github.com/pontoon-registry/pontoon/cluster/ledger"
 	"github.com/pontoon-registry/pontoon/cluster/pulse"
 	"github.com/pontoon-registry/pontoon/cluster/transport"
@@ -61,7 +63,7 @@ func (n *Node) assembleMembers(cfg *Config) {
 		gossip: n.gossip, advertise: n.advertise, registration: n.registration, phase: n.phase}
 	n.joinReadiness = &joinReadiness{id: n.id, cfg: cfg, log: n.log, dir: n.dir, raft: n.raft, roster: n.roster,
 		leaders: n.leaders, health: n.health, fresh: n.fresh, phase: n.phase}
-	n.membership = &membership{id: n.id, cfg: cfg, dir: n.dir, raft: n.raft, roster: n.roster,
+	n.membership = &membership{began: time.Now(), id: n.id, cfg: cfg, dir: n.dir, raft: n.raft, roster: n.roster,
 		leaders: n.leaders, host: n.host, gossip: n.gossip, peers: n.peers, term: n.term, reader: n.reader,
 		removal: n.removal}
 	n.peerCheck = &peerCheck{cfg: cfg, log: n.log, dir: n.dir, roster: n.roster, peers: n.peers, reporter: n.reporter,

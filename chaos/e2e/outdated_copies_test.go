@@ -8,7 +8,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pontoon-registry/pontoon/blobs/fs"
 	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
+	"github.com/pontoon-registry/pontoon/cluster/replica"
 )
 
 const withBackups = "backup: {enabled: true}\n"
@@ -126,4 +128,28 @@ func TestADrillThatTakesOwnershipDoesNotStopTheOriginal(t *testing.T) {
 	_, err := d.n.TakeOwnership()
 	harness.Must(t, err)
 	d.n.MustCLI("gc", "run", "--wait")
+}
+
+func TestAReplicaIsClaimedBackFromAStagingCopy(t *testing.T) {
+	t.Parallel()
+	second := harness.NewDirectory(t)
+	d := newRevertible(t, 1, harness.ReplicaYAML(second))
+	d.waitReplicated()
+	d.n.MustCLI("cluster", "resume", "--dry-run") // It compares the stores, so the cluster has seen its replica.
+	objects, err := fs.Open(t.Context(), fs.Config{Root: second.Root})
+	harness.Must(t, err)
+	harness.Eventually(t, time.Minute, "the claim of a restored cluster", func() error {
+		m, version, err := replica.ReadMarker(t.Context(), objects)
+		harness.Must(t, err)
+		m.Predecessors = append(m.Predecessors, m.Owner)
+		m.Owner.Cluster, m.Owner.Incarnation = "staging", 2
+		_, err = m.Write(t.Context(), objects, version)
+		return err
+	})
+	harness.Must(t, objects.Close())
+
+	d.n.WaitForOutput("stop it and run `pontoon storage claim-replica", "status")
+	d.n.PushSmall("app", "new")
+	d.n.MustCLI("storage", "claim-replica", "--yes")
+	d.waitReplicated()
 }

@@ -140,7 +140,7 @@ func (r *Replica) explainOwnMarker(ctx context.Context, cluster string) error {
 
 // Claim makes the configured store the replica again, after an operator has confirmed that. It replaces a missing or damaged
 // marker, and deletes the marker of a primary store from the cluster's own replica.
-// It takes the replica from the cluster's predecessor, but from no other cluster.
+// It takes the replica from the cluster's predecessor, or back from a restored copy, but from no other cluster.
 func (r *Replica) Claim(ctx context.Context) error {
 	t, err := r.newCommandTerm(ctx)
 	if err != nil {

@@ -81,6 +81,11 @@ func (m Marker) belongsToPredecessor(system *metav1.System) bool {
 	return m.Owner.Cluster == system.GetRestored().GetClusterId()
 }
 
+// belongsToSuccessor reports whether the owner was restored from the cluster, and has claimed the replica without a failover.
+func (m Marker) belongsToSuccessor(cluster string) bool {
+	return m.HasPredecessor(cluster) && m.Failover == nil && m.FailoverFrom(cluster) == nil
+}
+
 // isRecent reports whether the owner has not missed a heartbeat yet.
 func (m Marker) isRecent() bool { return time.Since(m.Written) < takeoverAfter+m.Idle }
 
@@ -175,6 +180,9 @@ func (r *Replica) claim(ctx context.Context, system *metav1.System, isNew, takeO
 	case ours: // The new ID records the location.
 	case version == "", m.Owner.PassesTo(self), takeOver && m.Owner.Cluster == self.Cluster:
 		m = Marker{Predecessors: m.Predecessors, Origin: m.Origin} // The progress refers to another log.
+	case takeOver && m.belongsToSuccessor(self.Cluster): // The successor's backups and layers stay, because it may be no drill.
+		own := slices.IndexFunc(m.Predecessors, func(o owner.Ownership) bool { return o.Cluster == self.Cluster })
+		m = Marker{Predecessors: m.Predecessors[:own], Origin: m.Origin}
 	case !m.belongsToPredecessor(system):
 		return m, "", foreignError(m)
 	case !takeOver:

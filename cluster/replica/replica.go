@@ -46,6 +46,8 @@ type Config struct {
 	// Admit returns an error while this node's primary store is not the cluster's. Owns returns nil if the primary store's
 	// ownership marker names this cluster.
 	Admit, Owns func(context.Context) error
+	// MayDelete returns an error while another copy of the cluster may need the expired objects. It may be nil.
+	MayDelete func(context.Context) error
 	// NotNewer returns an error if the replica may have a newer state of this cluster. It may be nil.
 	NotNewer func(context.Context) error
 	// MayBeLost returns an error if an object that this node finds missing or damaged must not be marked as lost.

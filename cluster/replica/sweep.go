@@ -98,6 +98,9 @@ func (m *maintenance) checkMayDelete(ctx context.Context) error {
 	if err == nil {
 		err = m.cfg.Owns(ctx)
 	}
+	if err == nil && m.cfg.MayDelete != nil {
+		err = m.cfg.MayDelete(ctx)
+	}
 	if err == nil {
 		err = m.view(ctx, meta.Read{}, checkStartable)
 	}

@@ -25,6 +25,8 @@ type finding struct {
 	// owned is true if the marker has ever named this incarnation. wasClean is true if this process has seen it do that, and no
 	// other copy.
 	owned, wasClean bool
+	// witnessed is the value for head.Witnessed.
+	witnessed string
 	// later lists the later incarnations of this cluster.
 	later []backup.Position
 }
@@ -61,34 +63,39 @@ func (o ownHistory) activityOf(h head) succession.Activity {
 // show that the cluster has seen what changed since.
 func evaluate(l Location, r records, own ownHistory, before finding, watching bool) finding {
 	f := finding{Store: succession.Store{Name: l.Name, Role: l.Role, Read: true}, records: r, wasClean: before.wasClean}
-	f.Owner = cmp.Or(f.findOwner(own), before.Owner)
+	if r.isMarkerUnknown() && before.Read {
+		f.marker, f.markerErr = before.marker, before.markerErr
+	}
+	f.Owner = f.findOwner(own)
 	f.owned = f.Owner == succession.Self
 	isLater := r.archived.Incarnation > own.system.GetIncarnation()
 	if isLater || (own.isSameIncarnation(r.archived) && own.lacks(r.archived)) {
 		f.ForeignBackups = r.archived.Index
 	}
 	witnessed := f.addHeads(own)
-	f.addLogEnd(own, r.archived)
-	f.addLogEnd(own, r.position)
+	f.addLogEnd(own, r.archived, own.lacks(backup.Position{Index: r.archived.ChangedIndex, WallTime: r.archived.ChangedWallTime}))
+	f.addLogEnd(own, r.position, r.position.WallTime == 0) // Only a release without heads omits the time.
 
 	f.Successor = f.findSuccessor(own)
-	if f.Successor.Cause != "" {
-		sawItHappen := watching && before.Owner == succession.Self && before.Successor.Cause == ""
-		witnessed = append(witnessed, before.witnessedSuccessor())
-		f.Successor.Witnessed = sawItHappen || slices.Contains(witnessed, successorName(f.Successor))
-	}
+	f.addWitness(append(witnessed, before.witnessed), watching && before.isUndisputed())
 	f.wasClean = f.wasClean || (f.owned && !f.showsCopy())
 	return f
 }
 
-func successorName(s succession.Successor) string { return fmt.Sprint(s.Cluster, "/", s.Incarnation) }
+// isUndisputed reports whether the cluster owns the store, or has lost it only to a successor that may be a drill.
+func (f *finding) isUndisputed() bool {
+	return f.Successor.Witnessed || (f.Owner == succession.Self && f.Successor.Cause == "")
+}
 
-// witnessedSuccessor returns the value of head.Witnessed.
-func (f *finding) witnessedSuccessor() string {
-	if !f.Successor.Witnessed {
-		return ""
+// addWitness records whether the cluster has seen its successor take the store, now or according to an earlier record.
+func (f *finding) addWitness(earlier []string, seesIt bool) {
+	name := fmt.Sprint(f.Successor.Cluster, "/", f.Successor.Incarnation)
+	switch {
+	case f.Successor.Cause == "" && f.isMarkerUnknown():
+		f.witnessed = cmp.Or(earlier...)
+	case f.Successor.Cause != "" && (seesIt || slices.Contains(earlier, name)):
+		f.Successor.Witnessed, f.witnessed = true, name
 	}
-	return successorName(f.Successor)
 }
 
 func (f *finding) findOwner(own ownHistory) succession.Owner {
@@ -97,7 +104,7 @@ func (f *finding) findOwner(own ownHistory) succession.Owner {
 		named = f.replica.Owner
 	}
 	switch {
-	case f.markerErr != nil && !owner.IsMissing(f.markerErr):
+	case f.isMarkerUnknown():
 		return succession.Unknown
 	case named.Same(self), named.PassesTo(self):
 		return succession.Self
@@ -122,13 +129,13 @@ func (f *finding) addHeads(own ownHistory) (witnessed []string) {
 		}
 		f.owned = f.owned || h.Owned
 		b, diverged := own.compareHead(h, f.wasClean)
-		b.Activity = activity
+		b.Activity, b.Until = activity, h.validUntil()
 		if diverged {
 			f.Branches = append(f.Branches, b)
 		} else if activity != succession.Silent {
 			witnessed = append(witnessed, h.Witnessed)
 		}
-		isGone := !b.HasChanges() && activity == succession.Silent && f.ForeignBackups == 0
+		isGone := !b.HasChanges() && activity == succession.Silent && f.ForeignBackups == 0 && !own.lacks(f.position)
 		if !diverged || isGone {
 			f.garbage = append(f.garbage, name)
 		}
@@ -143,17 +150,21 @@ func (f *finding) addIncarnation(own ownHistory, p backup.Position) {
 }
 
 // addLogEnd adds the branch of a log that may have no head, because an earlier release wrote it or its leader has crashed.
-func (f *finding) addLogEnd(own ownHistory, p backup.Position) {
+// With hasChanges, no head can show that the log is idle.
+func (f *finding) addLogEnd(own ownHistory, p backup.Position, hasChanges bool) {
 	f.addIncarnation(own, p)
 	if !own.isSameIncarnation(p) || !own.lacks(p) {
 		return
 	}
 	b := own.branchAt(succession.Moment{Index: p.Index, Time: p.WallTime}, f.wasClean)
-	b.Assumed = !own.lacks(backup.Position{Index: p.ChangedIndex, WallTime: p.ChangedWallTime})
+	b.Assumed = !hasChanges
+	isDescribed := func(b succession.Branch) bool { return b.HasChanges() && !b.Assumed }
 	switch {
 	case b.Assumed || len(f.Branches) == 0:
 		f.Branches = append(f.Branches, b)
-	case !slices.ContainsFunc(f.Branches, succession.Branch.HasChanges): // The copy's head precedes its change.
+	case f.Branches[0].Assumed:
+		f.Branches[0].Assumed = false
+	case !slices.ContainsFunc(f.Branches, isDescribed): // The copy's head precedes its change.
 		f.Branches[0].Theirs = b.Theirs
 	}
 }
@@ -171,7 +182,8 @@ func (f *finding) findSuccessor(own ownHistory) succession.Successor {
 	case f.isMarkerTaken(own):
 		return succession.Successor{Cause: succession.Replaced, Cluster: f.marker.Cluster, Incarnation: f.marker.Incarnation}
 	case f.replica.HasPredecessor(self.Cluster):
-		return succession.Successor{Cause: succession.Replaced, Cluster: f.replica.Owner.Cluster, Incarnation: f.replica.Owner.Incarnation}
+		next := f.replica.Owner
+		return succession.Successor{Cause: succession.Replaced, Cluster: next.Cluster, Incarnation: next.Incarnation, AsReplica: true}
 	case len(f.later) > 0:
 		last := slices.MaxFunc(f.later, backup.Position.Compare)
 		return succession.Successor{Cause: succession.NewerMarker, Cluster: self.Cluster, Incarnation: last.Incarnation}

@@ -4,9 +4,11 @@ import (
 	"errors"
 	"strings"
 	"testing"
+	"time"
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/pontoon-registry/pontoon/blobs"
 	"github.com/pontoon-registry/pontoon/cluster/backup"
 	"github.com/pontoon-registry/pontoon/cluster/owner"
 	"github.com/pontoon-registry/pontoon/cluster/replica"
@@ -61,14 +63,16 @@ func TestRecordsWithoutTimelines(t *testing.T) {
 		pause   succession.Cause
 		split   bool
 	}{
-		"reverted":                     {log: "c..", records: records{archived: end(9, 150)}, pause: succession.NewerBackups},
-		"reverted, and caught up":      {log: "c...", records: records{position: end(3, 0)}, pause: succession.NewerMarker},
-		"pushes at a later index":      {log: "c..c", records: records{position: end(3, 0)}, split: true},
-		"pushes at a later time":       {log: "c.c", records: records{archived: end(9, 150)}, split: true},
-		"a clone that ran later":       {log: "c...", records: records{archived: end(3, 900)}, split: true},
-		"an idle copy":                 {log: "c..", records: records{archived: end(9, 150), heads: idle}},
-		"a push after the last head":   {log: "c..", records: records{archived: pushed, heads: idle}, pause: succession.NewerBackups},
-		"a region with a wrong bucket": {log: "c", role: succession.Regional, records: records{marker: restored}},
+		"reverted":                         {log: "c..", records: records{archived: end(9, 150)}, pause: succession.NewerBackups},
+		"reverted, and caught up":          {log: "c...", records: records{position: end(3, 0)}, pause: succession.NewerMarker},
+		"pushes at a later index":          {log: "c..c", records: records{position: end(3, 0)}, split: true},
+		"pushes at a later time":           {log: "c.c", records: records{archived: end(9, 150)}, split: true},
+		"a clone that ran later":           {log: "c...", records: records{archived: end(3, 900)}, split: true},
+		"an idle copy":                     {log: "c..", records: records{archived: end(9, 150), heads: idle}},
+		"a rollback after the last head":   {log: "c..", records: records{archived: end(99, int64(time.Hour)), heads: idle}, pause: succession.NewerBackups},
+		"a position of an earlier release": {log: "c..", records: records{position: end(12, 0), heads: idle}, pause: succession.NewerMarker},
+		"a push after the last head":       {log: "c..", records: records{archived: pushed, heads: idle}, pause: succession.NewerBackups},
+		"a region with a wrong bucket":     {log: "c", role: succession.Regional, records: records{marker: restored}},
 		"a restore in a different region": {
 			log: "c", role: succession.Regional, records: records{marker: restored, archived: backup.Position{Incarnation: 1, Index: 1}},
 			pause: succession.Replaced,
@@ -80,6 +84,23 @@ func TestRecordsWithoutTimelines(t *testing.T) {
 		d := newFindings(succession.Cluster{}, []finding{f})
 		if d.Pause != c.pause || strings.Contains(d.Problem, "two histories") != c.split {
 			t.Errorf("%s: got the pause %q and the problem %q", name, d.Pause, d.Problem)
+		}
+	}
+}
+
+func TestAWitnessedTakeoverStaysWitnessed(t *testing.T) {
+	own := ownHistory{system: &metav1.System{ClusterId: "own", Incarnation: 1}, log: textLog("c")}
+	var f finding
+	for i, r := range []records{
+		{marker: owner.OwnershipOf(own.system)},
+		{marker: owner.Ownership{Cluster: "drill", Incarnation: 2}},
+		{markerErr: blobs.ErrUnavailable},
+		{marker: owner.Ownership{Cluster: "drill", Incarnation: 2}},
+		{marker: owner.Ownership{Cluster: "second drill", Incarnation: 2}},
+	} {
+		f = evaluate(Location{}, r, own, f, true)
+		if d := newFindings(succession.Cluster{}, []finding{f}); d.Pause != "" || (d.Conflict != nil) != (i > 0) {
+			t.Errorf("reading %d: got the pause %q and the problem %q", i, d.Pause, d.Problem)
 		}
 	}
 }

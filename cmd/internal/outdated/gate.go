@@ -85,11 +85,11 @@ func (g *Guard) Check() error {
 	return nil
 }
 
-// Propose implements meta.Ledger. It holds back changes to repositories until the stores have been compared (OUTDATED-3).
+// Propose implements meta.Ledger. It holds back client changes until the stores have been compared (OUTDATED-3).
 func (g *Guard) Propose(ctx context.Context, c *metav1.Command) (*metav1.Result, error) {
 	s := g.state.Load()
 	settled := s.mayRun() && s.hasReadStore()
-	if !settled && (meta.Changes(c) != "" || c.GetAcquireLock() != nil) {
+	if !settled && (meta.Changes(c) != "" || c.GetAcquireLock() != nil || meta.IsClientChange(c)) {
 		if err := g.admitChange(ctx); err != nil {
 			return nil, err
 		}

@@ -42,6 +42,15 @@ func (h head) position() backup.Position {
 	return backup.Position{Incarnation: h.Incarnation, Life: h.Life, Index: h.Last.Index, Entry: h.Entry, WallTime: h.Last.Time}
 }
 
+// validUntil returns the wall time up to which the writer would have reported a change in another head. Without timelines, the
+// cluster may have returned to a release without heads.
+func (h head) validUntil() int64 {
+	if len(h.Timelines) == 0 {
+		return h.Last.Time + int64(slowInterval)
+	}
+	return h.Last.Time + int64(2*idleInterval)
+}
+
 func headName(clusterID, writer string, number uint64) string {
 	return fmt.Sprintf("%s%s/%s-%012d.json", headPrefix, clusterID, writer, number)
 }

@@ -57,8 +57,10 @@ func (g *Guard) readHistory(ctx context.Context, read meta.Read) (own ownHistory
 		return own, fmt.Errorf("%w: %w", errNoQuorum, err)
 	case len(own.Timelines) == 0:
 		own.Changed = g.changes.last(own.log, own.Last.Index)
-	case own.Changed.Index == 0:
-		own.Changed = g.changes.last(own.log, own.Timelines[0].Index)
+	case own.Changed.Index <= own.Timelines[0].Index:
+		if earlier := g.changes.last(own.log, own.Timelines[0].Index); earlier.Index > own.Changed.Index {
+			own.Changed = earlier
+		}
 	}
 	return own, nil
 }

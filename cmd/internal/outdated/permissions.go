@@ -137,5 +137,11 @@ func (a GuardedArchive) Seen() (through uint64, running bool) {
 
 // MaySupersede implements backup.OtherCopies.
 func (a GuardedArchive) MaySupersede(ctx context.Context) error {
-	return a.guard.Require(ctx, a.role, 0)
+	if err := a.guard.Require(ctx, a.role, 0); err != nil {
+		return err
+	}
+	if a.guard.state.Load().findings.of(a.guard.locate(succession.Primary)).Owner == succession.Sibling {
+		return errors.New("another recovery of this cluster owns the store and its backups: stop one of the two")
+	}
+	return nil
 }

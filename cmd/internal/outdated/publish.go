@@ -25,6 +25,8 @@ const (
 	// slowInterval replaces it after changeBurst heads, if the archived log shows the later changes. Each head leaves a delete marker
 	// in a versioned bucket, which slows down listings. It is also the interval while another copy may return.
 	slowInterval, changeBurst = time.Minute, 30
+	// idleInterval is how often a cluster without changes shows that it still runs.
+	idleInterval = time.Hour
 	// lastWriteTimeout limits the write when the leader steps down.
 	lastWriteTimeout = 500 * time.Millisecond
 	// maxPrunedHeads limits one deletion.
@@ -81,7 +83,7 @@ func (p *publisher) publish(ctx context.Context, l Location, flush bool) error {
 		return nil
 	}
 	next := head{History: own.History, Incarnation: s.self.Incarnation, Life: s.self.Life, Owned: f.owned}
-	next.Witnessed, next.Written = f.witnessedSuccessor(), time.Now()
+	next.Witnessed, next.Written = f.witnessed, time.Now()
 	if !p.isDue(next, f, own.silence(), flush) {
 		p.prune(ctx, l, f, "")
 		return nil
@@ -99,6 +101,8 @@ func (p *publisher) isDue(next head, f finding, silence time.Duration, flush boo
 	case next.Incarnation != p.last.Incarnation, next.Owned != p.last.Owned, next.Witnessed != p.last.Witnessed:
 		return true
 	case !slices.Equal(next.Timelines, p.last.Timelines), !listed && f.began.After(p.stored):
+		return true
+	case next.Last != p.last.Last && age >= min(idleInterval, silence/3):
 		return true
 	case f.showsRunningCopy() && age >= compareInterval, f.showsCopy() && age >= min(slowInterval, silence/3):
 		return true

@@ -43,6 +43,8 @@ type records struct {
 	unprotected bool
 }
 
+func (r *records) isMarkerUnknown() bool { return r.markerErr != nil && !owner.IsMissing(r.markerErr) }
+
 // read reads a location. Unless thorough is set, it reads only the heads and markers.
 func (g *Guard) read(ctx context.Context, l Location, before finding, thorough bool) (r records, err error) {
 	s := g.state.Load()
@@ -58,9 +60,6 @@ func (g *Guard) read(ctx context.Context, l Location, before finding, thorough b
 	if l.Heads != nil {
 		err = g.readArchive(ctx, l, &r, before, thorough)
 	}
-	if l.Role == succession.Primary && !g.cfg.LogInStore && !errors.Is(err, blobs.ErrUnavailable) {
-		err = context.Cause(ctx) // The credentials of a store without backups need not allow these listings.
-	}
 	if err != nil || l.Markers == nil {
 		return r, err
 	}
@@ -74,7 +73,10 @@ func (g *Guard) readArchive(ctx context.Context, l Location, r *records, before 
 	if thorough {
 		own := backup.Position{Incarnation: self.Incarnation}
 		own.Index, _ = g.cfg.Node.State()
-		if r.archived, err = backup.LastPosition(ctx, l.Backups, self.Cluster, own); err != nil {
+		r.archived, err = backup.LastPosition(ctx, l.Backups, self.Cluster, own)
+		// The credentials of a store without backups need not allow this listing.
+		optional := l.Role == succession.Primary && !errors.Is(err, blobs.ErrUnavailable)
+		if err != nil && !optional {
 			return err
 		}
 	}

@@ -7,7 +7,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/pontoon-registry/pontoon/blobs"
 	"github.com/pontoon-registry/pontoon/cluster/pace"
 	"github.com/pontoon-registry/pontoon/meta"
 	"github.com/pontoon-registry/pontoon/meta/health"
@@ -121,7 +120,7 @@ func (p *publisher) publishInTime(ctx context.Context, l Location, isFirst bool)
 	writeCtx, cancel := context.WithTimeout(ctx, readTimeout)
 	defer cancel()
 	err := p.publish(writeCtx, l, false)
-	if isFirst && !errors.Is(err, blobs.ErrUnsupported) { // Such a store is compared only by its markers.
+	if isFirst {
 		health.Done(ctx, health.Advise(err, "check that the store is mounted or reachable, and has free space"), time.Time{})
 	}
 	if err != nil {

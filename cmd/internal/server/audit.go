@@ -20,7 +20,7 @@ func (r *registry) openAudit(context.Context) error {
 	c.NodeID, c.Ledger, c.Ending = r.node.ID(), r.ledger, r.node.Ending()
 	c.NodeName, c.AdminActions = r.cfg.Cluster.NodeName, admin.AuditActions()
 	// Names are unique per node, so conditional writes are not needed.
-	c.Archive, c.Owns = r.backup.decrypted(r.backup.archive), r.gc.checkOwner
+	c.Archive, c.Owns = r.backup.decrypted(r.backup.archive), r.gc.checkMayDelete
 	if c.Archive == nil || !backupsFollowLayers(r.cfg) {
 		c.Inherited = r.backup.decrypted(r.store.archive)
 	}

@@ -71,7 +71,7 @@ func (r *registry) openBackups(ctx context.Context) error {
 	}
 	if location.archive != nil {
 		probed := withWriteProbe(location.archive, r.gc.checkOwnerWithAdvice, r.log)
-		c.Archive, c.Owns = r.faults.Archive(r.backup.decrypted(probed)), r.gc.checkOwner
+		c.Archive, c.Owns = r.faults.Archive(r.backup.decrypted(probed)), r.gc.checkMayDelete
 		guarded := r.guardBackups(c.Archive)
 		c.Archive, c.Copies = guarded, guarded
 		_, c.PartialListings = location.archive.(*backup.Regional)

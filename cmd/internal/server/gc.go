@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -179,18 +180,33 @@ func (g *garbageCollection) raiseMark(ctx context.Context, store string, mark *o
 	if sweptThrough == 0 {
 		kind = succession.Leftovers
 	}
-	if err := g.pause.RequireDelete(ctx, store, kind); err != nil {
-		return err
+	objection := g.pause.RequireDelete(ctx, store, kind)
+	onlyChecks := sweptThrough == 0 && errors.Is(objection, gc.ErrPostponed) // checkOwner needs the marker's result.
+	if objection != nil && !onlyChecks {
+		return objection
 	}
 	err := mark.Raise(ctx, sweptThrough)
 	if errors.Is(err, owner.ErrNotOwner) {
 		return fmt.Errorf("%w: %w", gc.ErrNotOwner, err)
 	}
+	return cmp.Or(err, objection)
+}
+
+// checkMayDelete is like checkOwner, but also fails while another copy of the cluster may need the objects.
+func (g *garbageCollection) checkMayDelete(ctx context.Context) error { return g.Raise(ctx, 0) }
+
+// unlessPostponed drops the error that concerns only deletions, so that repairs and copies continue.
+func unlessPostponed(err error) error {
+	if errors.Is(err, gc.ErrPostponed) {
+		return nil
+	}
 	return err
 }
 
 // checkOwner returns nil if the store's ownership marker currently belongs to this cluster.
-func (g *garbageCollection) checkOwner(ctx context.Context) error { return g.Raise(ctx, 0) }
+func (g *garbageCollection) checkOwner(ctx context.Context) error {
+	return unlessPostponed(g.Raise(ctx, 0))
+}
 
 // wrongStoreReason explains why this node's store is not the cluster's store. It returns "" if it is.
 func (g *garbageCollection) wrongStoreReason() string {

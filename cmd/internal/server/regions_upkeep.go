@@ -42,7 +42,7 @@ func (m regionMark) Raise(ctx context.Context, sweptThrough uint64) error {
 	return m.gc.raiseMark(ctx, m.store, m.held, sweptThrough)
 }
 
-func (m regionMark) owns(ctx context.Context) error { return m.Raise(ctx, 0) }
+func (m regionMark) owns(ctx context.Context) error { return unlessPostponed(m.Raise(ctx, 0)) }
 
 // openRegionalGC lets garbage collection use every regional store.
 func (r *registry) openRegionalGC() {

@@ -55,6 +55,7 @@ func (r *registry) openReplica(context.Context) error {
 			Imported:         r.legacyStores.Source,
 			Admit:            r.storeIdentity.Admit,
 			Owns:             r.gc.checkOwner,
+			MayDelete:        r.gc.checkMayDelete,
 			MayBeLost:        r.checkMayBeLost,
 			Archived:         r.backup.job.Archived,
 			BackupKeys:       r.backup.keys,

@@ -106,6 +106,8 @@ func (s Store) TakeBack() string {
 	switch {
 	case !s.Successor.Cause.IsTakeover():
 		return "run `pontoon cluster resume --discard-newer`"
+	case s.Successor.AsReplica && s.Successor.Witnessed:
+		return "run `pontoon storage claim-replica`"
 	case s.Role == Replica:
 		return "remove the replica section or configure an empty replica, and restart the nodes"
 	}

@@ -58,6 +58,8 @@ type Successor struct {
 	Cluster     string
 	Incarnation uint64
 	Cause       Cause
+	// AsReplica is true if the successor uses the store as its replica.
+	AsReplica bool
 	// Since is the time of a failover.
 	Since time.Time
 	// Witnessed is true if this cluster was running and reading the store when it was taken. The successor may then be a drill.
@@ -120,9 +122,11 @@ var rules = []rule{
 	{name: "split", applies: situation.isAnySplit, Permission: Permission{Write: true, Reason: "the cluster has two histories"}},
 	{name: "not the owner", applies: situation.isNotOwned, Permission: Permission{Write: true}},
 	{name: "taken", applies: situation.isTaken, Permission: Permission{Write: true, Reason: "a copy of this cluster has taken over"}},
-	{name: "idle copy", applies: situation.hasRecentCopy,
-		Permission: Permission{Write: true, Delete: Leftovers, Reason: "a copy of this cluster has used the store within gc.delay"}},
+	{name: "idle original", applies: situation.hasRecentOriginal, Permission: Permission{Write: true, Reason: recentCopy}},
+	{name: "idle copy", applies: situation.hasRecentCopy, Permission: Permission{Write: true, Delete: Leftovers, Reason: recentCopy}},
 }
+
+const recentCopy = "a copy of this cluster has used the store within gc.delay"
 
 func (s situation) isReplaced() bool {
 	return s.isTaken() && (!s.witnessed || s.Successor.Cause == FailedOver)
@@ -141,6 +145,10 @@ func (s Store) isYielding() bool {
 		backedUp := b.HasChanges() && s.ForeignBackups != 0
 		return b.hasPriority() && (b.Activity == Running || backedUp)
 	})
+}
+
+func (s Store) hasRecentOriginal() bool {
+	return slices.ContainsFunc(s.Branches, func(b Branch) bool { return b.Activity != Silent && b.Earlier })
 }
 
 func (s Store) hasRecentCopy() bool {
@@ -188,15 +196,18 @@ func firstMatch(table []rule, s situation) rule {
 	return rule{Permission: Permission{Write: true, Delete: Layers}}
 }
 
-// withoutAssumptions removes the assumed branches if another copy has described itself, because it has also written those logs.
+// withoutAssumptions removes the assumed branches that a copy's own description covers, because that copy has written those logs.
 func withoutAssumptions(stores []Store) []Store {
-	isDescribed := func(s Store) bool { return slices.ContainsFunc(s.Branches, func(b Branch) bool { return !b.Assumed }) }
-	if !slices.ContainsFunc(stores, isDescribed) {
-		return stores
+	var until int64
+	for _, s := range stores {
+		for _, b := range s.Branches {
+			until = max(until, b.Until)
+		}
 	}
+	isCovered := func(b Branch) bool { return b.Assumed && b.Theirs.Time < until }
 	stores = slices.Clone(stores)
 	for i, s := range stores {
-		stores[i].Branches = slices.DeleteFunc(slices.Clone(s.Branches), func(b Branch) bool { return b.Assumed })
+		stores[i].Branches = slices.DeleteFunc(slices.Clone(s.Branches), isCovered)
 	}
 	return stores
 }

@@ -7,7 +7,7 @@
 // model_test.go checks these in all states of a bounded model, and requires a counterexample when any rule is removed.
 //
 //   - SUCCESSION-1: only the owner deletes from a store. It deletes nothing while any store shows client changes that it lacks,
-//     and no layers until every other copy is silent.
+//     or a copy that continued first and is not silent. It deletes no layers until every other copy is silent.
 //   - SUCCESSION-2: a cluster pauses if it only lacks the changes of a copy that continued before it, or if a store was taken
 //     while it could not see that.
 //   - SUCCESSION-3: nothing else pauses a cluster: no guest, no idle copy, no unreachable store, and no different history.
@@ -18,7 +18,9 @@
 //
 // # Non-guarantees
 //
-//   - A clone that starts while its original is stopped counts as the original.
+//   - The copy that continued the common log first counts as the original. That can be a clone of a stopped cluster, or
+//     disks that were abandoned long ago.
 //   - If both copies have restarted since they diverged, their wall clocks decide which continued first. An error exchanges a
 //     pause for a report of two histories, or the reverse. Nothing is deleted in either case.
+//   - The model has no earlier releases, no failed requests, and no delay between reading a store and acting.
 package succession

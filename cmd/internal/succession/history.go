@@ -27,6 +27,8 @@ type Branch struct {
 	Activity Activity
 	// Assumed is true if Theirs is only the end of a log, which may have no client changes.
 	Assumed bool
+	// Until is the wall time up to which the copy's own description of itself is complete. It is 0 without such a description.
+	Until int64
 }
 
 // Activity classifies the time since another copy last wrote to a store.

@@ -143,6 +143,8 @@ type truth struct {
 	lacks, behind bool
 	// recent: another copy is not silent. rival: another copy has changes, or this one has none of its own.
 	recent, rival bool
+	// original: a copy that is not silent has continued first.
+	original bool
 	// taken: an operator has chosen a successor. replaced: this copy did not see that.
 	taken, replaced bool
 }
@@ -164,6 +166,7 @@ func truthOf(w *world, s modelStore, c modelCopy) (is truth) {
 		is.lacks = is.lacks || theirs.hasChanges()
 		is.behind = is.behind || (theirs.hasChanges() && !ours.hasChanges() && continuedFirst(theirs, ours))
 		is.recent = is.recent || head.activity != Silent
+		is.original = is.original || (head.activity != Silent && continuedFirst(theirs, ours))
 		is.rival = is.rival || theirs.hasChanges() || !ours.hasChanges()
 	}
 	successor := s.successorOf(c)
@@ -208,7 +211,7 @@ func checkPermission(s modelStore, c modelCopy, is truth, p Permission, paused b
 	protected := s.backups.identity == c.identity && backedUp.hasChanges() && continuedFirst(backedUp, c.log.after(s.backups.log))
 	isDrill := c.recovered && c.guest && s.owner != c.identity && !is.taken
 	switch {
-	case p.Delete != Nothing && !soleOwner, p.Delete == Layers && is.recent:
+	case p.Delete != Nothing && (!soleOwner || is.original), p.Delete == Layers && is.recent:
 		return "may delete what another copy needs (SUCCESSION-1)"
 	case p.Delete != Layers && soleOwner && !is.recent:
 		return "cannot reclaim its garbage (SUCCESSION-5)"
