@@ -8,7 +8,6 @@ import (
 	"net/http/httptest"
 	"net/http/httputil"
 	"net/url"
-	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -74,7 +73,7 @@ func TestPushesCollectionsAndRestartsRewriteNoKey(t *testing.T) {
 	round(1)
 	for i, writes := range stores {
 		for key, count := range writes() {
-			if earlier := before[i][key]; earlier > 0 && count > earlier && !strings.Contains(key, "pontoon-position-") {
+			if earlier := before[i][key]; earlier > 0 && count > earlier {
 				t.Errorf("store %d: %s was written %d times in the first round, and %d times in the second", i, key, earlier, count-earlier)
 			}
 		}
