@@ -191,7 +191,7 @@ vulncheck: install-vulncheck ## fail if pontoon or the Terraform provider import
 	govulncheck -scan package $(if $(VULNDB),-db $(VULNDB)) ./cmd/pontoon
 	govulncheck -scan package $(if $(VULNDB),-db $(VULNDB)) -C deploy/terraform .
 
-compatibility: build previous ## fail if a Go name, command, flag, setting, JSON field, route or metric of a release is missing
+compatibility: build previous ## fail if a Go name, command, flag, setting, JSON field, route, metric or exit code of a release has changed
 	@.ci/releases | go run ./cmd/released $(BIN)
 
 replay: ## fail if a release and the current code apply a log differently

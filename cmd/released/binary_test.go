@@ -144,6 +144,14 @@ func TestChangesInTheBinaryAreDetected(t *testing.T) {
 	}
 }
 
+func TestAChangedExitCodeIsDetected(t *testing.T) {
+	for change, missing := range map[string]string{"none": "", "switch": "exit code: 0 of `pontoon tag list --all`"} {
+		r := result{kind: "exit code"}
+		must(t, script{t.TempDir()}.repeat(t.Context(), fakeBinary(t, change), []exit{{"tag list --all", 0}}, &r))
+		expectMissing(t, missing, r)
+	}
+}
+
 func TestCommandsAreListedUnderAnyHeading(t *testing.T) {
 	const help = "Usage:\n  pontoon [command]\n\nExamples:\n  pontoon serve\n\nGetting started:\n  demo  Run\n\n" +
 		"All commands:\n  First steps:  demo serve\n  Images:       tag\n\n" +

@@ -38,9 +38,21 @@ func (b binary) output(ctx context.Context, args ...string) (string, error) {
 	return string(out), nil
 }
 
+// helpTexts caches the results of help by command line, because every release needs the same texts of the current build.
+var helpTexts = map[string]string{}
+
 // help returns the output of --help for a command, followed by further arguments.
 func (b binary) help(ctx context.Context, path []string, args ...string) (string, error) {
-	return b.output(ctx, slices.Concat(path, []string{"--help"}, args)...)
+	args = slices.Concat(path, []string{"--help"}, args)
+	key := fmt.Sprint(b, args)
+	if text, ok := helpTexts[key]; ok {
+		return text, nil
+	}
+	text, err := b.output(ctx, args...)
+	if err == nil {
+		helpTexts[key] = text
+	}
+	return text, err
 }
 
 // section returns the lines below a heading of cobra's help.

@@ -6,10 +6,11 @@
 //
 // Each input line has a release's name and source folder. BIN holds pontoon and one pontoon-NAME for each release.
 //
+// It compares the exit codes of the commands in script/commands.txt before and after an upgrade from each release.
 // It also rejects a new importable package, unless packages.go gives a reason for it.
 //
 // The check does not depend on file names or unexported names, and a hidden alias counts as present. It does not compare
-// behaviour, the values of constants, or which command prints which JSON object.
+// other behaviour, the values of constants, or which command prints which JSON object.
 package main
 
 import (
@@ -47,6 +48,10 @@ func main() {
 
 func run(ctx context.Context, tree, bin string, releases io.Reader, out io.Writer) error {
 	current, err := loadSource(ctx, tree)
+	if err != nil {
+		return err
+	}
+	bin, err = filepath.Abs(bin) // the script runs in another directory
 	if err != nil {
 		return err
 	}
@@ -122,7 +127,12 @@ func compare(ctx context.Context, released, current build) ([]result, error) {
 	if err != nil {
 		return nil, err
 	}
+	exitCodes, err := compareExitCodes(ctx, released.binary, current.binary)
+	if err != nil {
+		return nil, err
+	}
 	results := append(compareSources(released.source, current.source, nodes.served), commands, flags, settings, nodes.routes, nodes.metrics)
+	results = append(results, exitCodes)
 	for _, r := range results {
 		if r.checked == 0 { // an empty list would always pass
 			return nil, fmt.Errorf("found no %s in the release: the check cannot read it", r.kind)

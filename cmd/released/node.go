@@ -37,7 +37,7 @@ const (
 	socketListener   = "socket"
 )
 
-// node is a running single-node registry with an empty temporary data directory, on loopback.
+// node is a running single-node registry with a temporary data directory, on loopback.
 type node struct{ client *http.Client }
 
 // nodeResults is the outcome of compareNodes.
@@ -99,22 +99,28 @@ func (b binary) serve(ctx context.Context, use func(node) error) error {
 		return err
 	}
 	defer func() { _ = os.RemoveAll(dir) }()
-	addrs, err := freeAddresses(registryListener, debugListener)
-	if err != nil {
-		return err
-	}
 	settings, err := b.settings(ctx)
 	if err != nil {
 		return err
 	}
-	config := fmt.Sprintf("version: 0.1\nlog: {level: error, accesslog: {disabled: true}}\nhttp: {addr: %q, debug: {addr: %q}}\n"+
-		"cluster: {datadir: %q}\n",
-		addrs[registryListener], addrs[debugListener], filepath.Join(dir, "data"))
+	extra := ""
 	if settings["console.enabled"] == honoured {
-		config += "console: {enabled: true}\n"
+		extra = "console: {enabled: true}\n"
 	}
+	return b.serveIn(ctx, dir, extra, use)
+}
+
+// serveIn is like serve, with config.yml and the data in dir. extra is appended to the configuration.
+func (b binary) serveIn(ctx context.Context, dir, extra string, use func(node) error) error {
+	addrs, err := freeAddresses(registryListener, debugListener)
+	if err != nil {
+		return err
+	}
+	config := fmt.Sprintf("version: 0.1\nlog: {level: error, accesslog: {disabled: true}}\nhttp: {addr: %q, debug: {addr: %q}}\n"+
+		"cluster: {datadir: %q, upgrade: manual}\n",
+		addrs[registryListener], addrs[debugListener], filepath.Join(dir, "data"))
 	file := filepath.Join(dir, "config.yml")
-	if err := os.WriteFile(file, []byte(config), 0o600); err != nil {
+	if err := os.WriteFile(file, []byte(config+extra), 0o600); err != nil {
 		return err
 	}
 	n := newNode(addrs, filepath.Join(dir, "data", "pontoon.sock"))
@@ -133,7 +139,7 @@ func (b binary) serve(ctx context.Context, use func(node) error) error {
 	err = errors.New("the node did not become ready")
 	if poll(running, startTimeout, func() bool {
 		status, _, _ := n.do(running, request{registryListener, http.MethodGet, "/v2/_catalog"})
-		return status == http.StatusOK
+		return status == http.StatusOK || status == http.StatusUnauthorized
 	}) {
 		err = use(n)
 	}
