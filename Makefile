@@ -48,7 +48,7 @@ PARALLEL := 4
 # make test compiles or tests this many packages at once.
 PACKAGES := 5
 SERIAL   = $(if $(filter 1 2,$(shell getconf _NPROCESSORS_ONLN)),-toolexec $(CURDIR)/.ci/toolexec)
-MISTAKES = -mistakes.seed=$(or $(SEED),0) -mistakes.pairs=$(PAIRS)
+MISTAKES = -mistakes.seed=$(or $(SEED),0) -mistakes.pairs=$(PAIRS) -mistakes.with=$(WITH) -mistakes.store=$(or $(STORE),directory)
 
 TIMES  ?= 20
 KILLS  ?= 20
@@ -258,7 +258,7 @@ churn: install-test build ## add, remove, kill, copy and restore nodes under loa
 drill: install-test build ## test restores, garbage collection, a failover to a standby site and an emptied bucket under load; includes make mistakes
 	LONG=1 $(E2E) -timeout 2h ./chaos/soak/drill $(MISTAKES)
 
-mistakes: build ## apply a batch of pairs of operator mistakes, and follow the printed advice (SEED; PAIRS=all or store-full+exchanged,...)
+mistakes: build $(if $(filter s3,$(STORE)),install-test) ## apply a batch of pairs of operator mistakes, and follow the printed advice (SEED; PAIRS=all, alone or store-full+exchanged,...; WITH=exchanged,...; STORE=s3)
 	run=$$(.ci/marked mistakes chaos/soak/drill); $(SCRATCH) $(E2E) -timeout 2h ./chaos/soak/drill -run "$$run" $(MISTAKES)
 
 stores: install-test build ## repeat the end-to-end tests on each store of chaos/internal/stores (STORES=regexp selects rows)

@@ -7,9 +7,11 @@ import (
 	"fmt"
 	"io"
 	"maps"
+	"net/http"
 	"regexp"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"filippo.io/age"
@@ -34,6 +36,8 @@ type ackedImage struct {
 	untraceable bool
 	// stranded is set if only the former site has the image.
 	stranded bool
+	// abandoned is set if the operator has given up the history with the image, and must push it again.
+	abandoned bool
 }
 
 func (i *ackedImage) String() string { return mistakesRepo + ":" + i.tag }
@@ -80,12 +84,34 @@ func (r *pairRun) pushImage(s *site, within time.Duration) error {
 	r.pushes++
 	image := &ackedImage{tag: fmt.Sprintf("image-%03d", r.pushes)}
 	n := s.nodes[r.pushes%len(s.nodes)]
-	if err := retry(within, func() error { return image.push(n) }); err != nil {
+	err := retry(within, func() error {
+		err := image.push(n)
+		if isDenied(err) && s == r.active && !r.mayRejectPushes() {
+			r.t.Fatalf("M4: production denies a push: %v\n%s", err, strings.Join(r.status().problems(), "\n"))
+		}
+		return err
+	})
+	if err != nil {
 		return err
 	}
 	image.stranded = s == r.former
 	r.images = append(r.images, image)
 	return nil
+}
+
+func isDenied(err error) bool {
+	var response *harness.StatusError
+	return errors.As(err, &response) && response.Status == http.StatusForbidden
+}
+
+// pushToProduction pushes new images while the mistakes are in effect (M4).
+func (r *pairRun) pushToProduction(count int) {
+	r.t.Helper()
+	if r.mayRejectPushes() {
+		r.pushImages(r.active, count)
+	} else {
+		r.mustPushImages(count)
+	}
 }
 
 // pushImages pushes new images, which the site may reject.
@@ -102,7 +128,10 @@ func (r *pairRun) pushImages(s *site, count int) {
 func (r *pairRun) mustPushImages(count int) {
 	r.t.Helper()
 	for range count {
-		harness.Must(r.t, r.pushImage(r.active, time.Minute))
+		if err := r.pushImage(r.active, time.Minute); err != nil {
+			r.t.Fatalf("M4: production rejects push %d: %v", r.pushes, err)
+		}
+		r.logf("push %d was acknowledged", r.pushes)
 	}
 }
 
@@ -140,14 +169,16 @@ func (r *pairRun) checkNothingDeleted() {
 
 // destroy applies a mistake that destroys data, and records what is gone.
 func (r *pairRun) destroy(mistake func()) {
-	r.active.whileStopped(func() {
+	r.whileStopped(func() {
 		r.checkNothingDeleted()
 		mistake()
 		r.countCopies(func(*ackedImage, volume) {})
 		backups := r.readBackups(r.active.store.volume, r.active.replica.volume)
 		for _, image := range r.images {
 			image.destroyed = !slices.ContainsFunc(image.copies, r.isStore)
-			image.untraceable = image.reverted && !bytes.Contains(backups, []byte(image.tag))
+			if image.reverted {
+				image.untraceable = !bytes.Contains(backups, []byte(image.tag))
+			}
 			if image.destroyed || image.untraceable {
 				r.logf("%s: layer destroyed %t, metadata destroyed %t", image, image.destroyed, image.untraceable)
 			}

@@ -6,7 +6,6 @@ import (
 	"regexp"
 	"slices"
 	"strings"
-	"time"
 
 	"filippo.io/age"
 
@@ -29,6 +28,10 @@ var mistakes = map[string]func(*pairRun){
 	"key-replaced":        (*pairRun).replaceKey,
 	"data-from-yesterday": (*pairRun).revertData,
 	"old-site-returns":    (*pairRun).failOverAndReturn,
+	"old-node-recovered":  (*pairRun).recoverOldNode,
+	"recovery-rehearsed":  (*pairRun).rehearseRecovery,
+	"clone-booted":        (*pairRun).bootClone,
+	"staging-copied":      (*pairRun).copyToStaging,
 }
 
 // remedy is a physical action that undoes a mistake. The operator takes it only when Pontoon prints matching advice.
@@ -46,7 +49,8 @@ func (r *pairRun) allowRemedy(name, advice string, v volume, apply func()) {
 	r.remedies = append(r.remedies, remedy{name, regexp.MustCompile("(?is)" + advice), v, apply})
 }
 
-// unmount leaves an empty, writable mount point, either under the running nodes or after a reboot.
+// unmount leaves an empty, writable mount point, either under the running nodes or after a reboot. On S3, the server
+// lacks the volume, and thus the bucket.
 func (r *pairRun) unmount(m mountPoint) {
 	if r.rng.IntN(2) == 0 {
 		r.logf("the hosts reboot")
@@ -56,9 +60,14 @@ func (r *pairRun) unmount(m mountPoint) {
 	if m == r.active.replica {
 		r.bareReplica = bare
 	}
+	advice := `\bmount`
+	if r.gateway != nil {
+		bare = volume(bare.path("missing"))
+		advice += `|check bucket|is the bucket \S+ right`
+	}
 	m.show(r.t, bare)
 	r.active.start()
-	r.allowRemedy("mount "+m.path, `\bmount`, "", func() { m.show(r.t, m.volume) })
+	r.allowRemedy("mount "+m.path, advice, "", func() { m.show(r.t, m.volume) })
 }
 
 func (r *pairRun) empty(v volume) {
@@ -70,8 +79,8 @@ func (r *pairRun) rollBack(v volume) {
 }
 
 func (r *pairRun) fill(v volume) {
-	r.active.whileStopped(func() { harness.MustFillDisk(r.t, string(v), 0) })
-	r.allowRemedy("free space in "+string(v), `\b(free|add) (up )?space`, v, func() { harness.MustUnfillDisk(r.t, string(v)) })
+	r.whileStopped(func() { harness.MustFillDisk(r.t, string(v), 0) })
+	r.allowRemedy("free space in "+string(v), `\b(free|add) (up )?space|quota is exceeded: raise it`, v, func() { harness.MustUnfillDisk(r.t, string(v)) })
 }
 
 // damage corrupts or deletes the layers of the first image and of another one, and a file of the backups. If both stores are damaged,
@@ -127,16 +136,53 @@ func (r *pairRun) replaceKey() {
 
 // revertData returns all nodes to a snapshot of their disks.
 func (r *pairRun) revertData() {
+	r.revertDisks()
+	r.active.start()
+}
+
+func (r *pairRun) revertDisks() {
 	r.active.kill()
 	r.destroy(func() {
-		for i, n := range r.active.nodes {
-			volume(r.active.path(n.Name)).replace(r.t, r.yesterday.data[i])
-		}
+		r.active.cloneDisks(r.yesterday)
 		for _, image := range r.images {
 			image.reverted = image.acked.After(r.yesterday.taken)
 		}
 	})
-	r.active.start()
+}
+
+// recoverOldNode loses two nodes, and recovers the cluster from the third, which has been down since yesterday. The recovery must
+// keep every image that a restorable backup has. Ownership is taken by the flag, by the printed steps, or after the other mistake.
+func (r *pairRun) recoverOldNode() {
+	s, n := r.active, r.active.nodes[0]
+	r.revertDisks()
+	for _, lost := range s.nodes[1:] {
+		harness.Must(r.t, os.RemoveAll(s.path(lost.Name)))
+	}
+	command := "cluster recover --yes"
+	if r.rng.IntN(3) == 0 {
+		command += " --take-ownership"
+	}
+	out, err := r.command(n, command)
+	if strings.Contains(out, "fix the cause, repeat this command") && len(r.remedies) > 0 {
+		s.staysDown = true
+		r.applyRemedy(0)
+		s.staysDown = false
+		out, err = r.command(n, command)
+	}
+	harness.Must(r.t, err)
+	for _, image := range r.images {
+		image.reverted = false
+	}
+	n.StartAllowingExit()
+	r.logf("waiting for the recovered node: error %v", retry(trialTime, n.Ready))
+	s.start()
+	if r.rng.IntN(2) == 0 && len(r.remedies) == 0 { // The steps would confirm that an unmounted volume is the right store.
+		r.takeSteps(n, out)
+	}
+	if len(r.applied) == 0 { // The next mistake needs a complete site.
+		n.MustCLI("status", "--tolerance", "1", "--wait", "100s")
+		harness.Must(r.t, retry(trialTime, func() error { return pullImages(n, r.images) }))
+	}
 }
 
 // failOverAndReturn fails over during a power failure of the active site, which then starts again and still has clients. If an earlier
@@ -147,7 +193,7 @@ func (r *pairRun) failOverAndReturn() {
 	r.checkNothingDeleted()
 	replicated := r.readBackups(old.replica.volume)
 	_, err := r.command(r.standby.nodes[0], "standby failover --yes")
-	if err != nil && r.lastMistake.IsZero() {
+	if err != nil && !r.needsOperator() {
 		r.t.Fatalf("M2: %v", err)
 	}
 	if err != nil {
@@ -164,9 +210,9 @@ func (r *pairRun) failOverAndReturn() {
 	r.pushImages(old, 2)
 	r.startStandby("second-standby")
 	if r.lastMistake.IsZero() { // The next mistake needs a complete site with existing data.
-		harness.Must(r.t, retry(time.Minute, func() error { _, err := runCLI(r.active.nodes[0], "status --tolerance 1"); return err }))
+		r.active.nodes[0].MustCLI("status", "--tolerance", "1", "--wait", "100s")
 		r.active.nodes[0].MustCLI("storage", "status", "--wait", "100s")
-		r.yesterday = r.active.capture()
+		r.yesterday = r.capture()
 		r.mustPushImages(2)
 	}
 }

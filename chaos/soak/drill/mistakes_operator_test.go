@@ -25,6 +25,8 @@ var (
 	stepCommand = regexp.MustCompile("(?m)(?:^ +|: `)pontoon ([a-z0-9 -]+?)(?: --config [^`\n]+)?`?$")
 	// intactIndex matches the point up to which a damaged backup can be restored.
 	intactIndex = regexp.MustCompile(`restore to index (\d+)`)
+	// namedStore matches the store in which another history was found.
+	namedStore = regexp.MustCompile(`the (primary store|replica)`)
 	// showsStatus matches the commands that add nothing to the status.
 	showsStatus = regexp.MustCompile(`^(status|doctor|(storage|gc|standby) status|cluster members)|--help`)
 )
@@ -41,8 +43,9 @@ type operator struct {
 func (r *pairRun) followAdvice() {
 	o := operator{r, map[string]time.Time{}, map[string]bool{}}
 	for began := time.Now(); ; harness.Sleep(r.t.Context(), 2*time.Second) {
+		unpushed := o.pushAbandonedImages()
 		status := r.status()
-		problems := status.problems()
+		problems := append(status.problems(), unpushed...)
 		if len(problems) == 0 {
 			problems = r.standbyProblems()
 		}
@@ -87,9 +90,7 @@ func (o operator) logNew(advice []string) {
 func (o operator) act(advice []string, depth int) bool {
 	for i, m := range o.remedies {
 		if slices.ContainsFunc(advice, m.advice.MatchString) {
-			o.logf("remedy: %s", m)
-			o.remedies = slices.Delete(o.remedies, i, i+1)
-			m.apply()
+			o.applyRemedy(i)
 			harness.Sleep(o.t.Context(), remedyTime)
 			return true
 		}
@@ -103,8 +104,14 @@ func (o operator) act(advice []string, depth int) bool {
 			if strings.Contains(command, "--new-store") && !strings.Contains(o.pair, "-emptied") {
 				continue // The advice offers this only for a store that is permanently lost.
 			}
+			if strings.Contains(command, "--discard-newer") && o.lacksImages() {
+				if strings.Contains(text, "two histories") {
+					return o.keepOtherHistory(text)
+				}
+				continue
+			}
 			if strings.HasPrefix(command, "backup restore") {
-				o.restore(command, text)
+				o.restore(command, strings.Contains(text, "move the settings under replica to storage"))
 				return true
 			}
 			out, _ := o.command(o.active.nodes[0], command) // The output of a failed command is advice too.
@@ -116,6 +123,53 @@ func (o operator) act(advice []string, depth int) bool {
 		}
 	}
 	return false
+}
+
+func (r *pairRun) applyRemedy(i int) {
+	m := r.remedies[i]
+	r.logf("remedy: %s", m)
+	r.remedies = slices.Delete(r.remedies, i, i+1)
+	m.apply()
+}
+
+// lacksImages reports whether a backup has acknowledged images that the nodes lack. The operator never discards those.
+func (o operator) lacksImages() bool {
+	return slices.ContainsFunc(o.images, func(i *ackedImage) bool { return i.reverted && !i.untraceable && !i.stranded })
+}
+
+// keepOtherHistory follows the manual's procedure for two histories, and reports whether it could begin.
+func (o operator) keepOtherHistory(problem string) bool {
+	cluster := o.status().Cluster.ID
+	if cluster == "" {
+		return false
+	}
+	for _, image := range o.images {
+		image.abandoned = image.acked.After(o.yesterday.taken) && !image.reverted
+	}
+	o.restore("backup restore latest --cluster "+cluster, namedStore.FindString(problem) == "the replica")
+	return true
+}
+
+// pushAbandonedImages pushes the images that only the abandoned history had, and returns the errors.
+func (o operator) pushAbandonedImages() (failures []string) {
+	for _, image := range o.images {
+		if !image.abandoned {
+			continue
+		}
+		if err := image.push(o.active.nodes[0]); err != nil {
+			failures = append(failures, err.Error())
+		}
+	}
+	return failures
+}
+
+// takeSteps runs the commands that a restore or a recovery has printed, and returns the result of each.
+func (r *pairRun) takeSteps(n *harness.Node, output string) (results []error) {
+	for _, step := range stepCommand.FindAllStringSubmatch(output, -1) {
+		_, err := r.command(n, step[1])
+		results = append(results, err)
+	}
+	return results
 }
 
 // command runs a command and logs its output. If the command fails and asks for a confirming flag, it is repeated with that flag.
@@ -131,28 +185,33 @@ func (r *pairRun) command(n *harness.Node, command string) (string, error) {
 }
 
 // restore replaces the cluster with a restored one, and takes the steps that the restore prints.
-func (o operator) restore(command, advice string) {
+func (o operator) restore(command string, fromReplica bool) {
+	if !o.mayRejectPushes() {
+		o.t.Fatal("M4: the advice is to replace a cluster that has the newest state")
+	}
 	s := o.active
 	s.wipe()
-	fromReplica := strings.Contains(advice, "move the settings under replica to storage")
 	if fromReplica {
 		o.logf("the replica becomes the store, with a new replica and a new standby")
-		o.standby.wipe()
-		s.store, s.replica = s.replica, mountPoint{s.path("c"), o.newVolume()}
-		s.replica.show(o.t, s.replica.volume)
-		s.configure()
-		o.startStandby("new-standby")
+		s.store = s.replica
+		o.replaceReplica()
 	}
 	out := o.restoreFirstNode(command)
 	s.nodes[0].Start()
 	s.nodes[0].WaitReady()
 	s.start()
-	for _, step := range stepCommand.FindAllStringSubmatch(out, -1) {
-		_, _ = o.command(s.nodes[0], step[1]) // If a step fails, the status asks for it again.
-	}
+	o.takeSteps(s.nodes[0], out) // If a step fails, the status asks for it again.
 	for _, image := range o.images {
 		image.reverted = false
 	}
+}
+
+// replaceReplica configures an empty replica, and starts a new standby for it.
+func (r *pairRun) replaceReplica() {
+	r.standby.wipe()
+	r.active.replica = r.mount(r.active, "c", r.newVolume())
+	r.active.configure()
+	r.startStandby("new-standby")
 }
 
 // restoreFirstNode runs a restore, and after a failure the alternatives that it suggests. It returns the output of the last one.

@@ -88,7 +88,7 @@ func (r *pairRun) proveClaims() {
 
 // prove causes each of the losses that the status calls survivable, on a copy of the active site. It returns the failures by kind.
 func (r *pairRun) prove(phase string, status siteStatus, kinds []string, timeout time.Duration) map[string]error {
-	image := r.active.capture()
+	image := r.capture()
 	errs := make([]error, len(kinds))
 	var proofs sync.WaitGroup
 	var claimed []string
@@ -157,12 +157,10 @@ func (p lossProof) newSite(kind string, nodes int, store, replica fileTree) *sit
 	return s
 }
 
-// startCopies starts the nodes on copies of the data directories. A new cluster secret keeps them apart from the original nodes.
+// startCopies starts the nodes on copies of the data directories.
 func (p lossProof) startCopies(s *site) {
-	harness.ReplaceFile(p.t, s.path("secret"), harness.DigestOf([]byte(s.dir))+"\n")
-	for _, n := range s.nodes {
-		volume(s.path(n.Name)).replace(p.t, p.image.data[n.Slot])
-	}
+	s.isolate()
+	s.cloneDisks(p.image)
 	s.start()
 }
 

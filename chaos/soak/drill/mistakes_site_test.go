@@ -2,12 +2,10 @@ package drill
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -42,6 +40,9 @@ type site struct {
 	recipient *age.X25519Recipient
 	isStandby bool
 	exchanged bool
+	noBackups bool
+	// staysDown makes a start only write the configuration.
+	staysDown bool
 }
 
 // lowCPU is the environment of nodes and commands. A run starts thousands of them.
@@ -52,9 +53,7 @@ func (r *pairRun) newSite(t *testing.T, name string, nodes int, store, replica v
 	dir, err := os.MkdirTemp(r.dir, name)
 	harness.Must(t, err)
 	s := &site{t: t, dir: dir, keys: []*age.X25519Identity{r.keys.original}, recipient: r.keys.offline.Recipient()}
-	s.store, s.replica = mountPoint{s.path("a"), store}, mountPoint{s.path("b"), replica}
-	s.store.show(t, store)
-	s.replica.show(t, replica)
+	s.store, s.replica = r.mount(s, "a", store), r.mount(s, "b", replica)
 	harness.ReplaceFile(t, s.path("secret"), harness.DigestOf([]byte(r.dir))+"\n")
 	harness.ReplaceFile(t, s.path("offline.key"), r.keys.offline.String()+"\n")
 	for i := range nodes {
@@ -75,9 +74,10 @@ const siteConfig = `version: 0.1
 log: {accesslog: {disabled: true}}
 http: {addr: %q, debug: {addr: %q}}
 cluster: {node: %s, datadir: %q, secretfile: %q, addr: %q, gossip: {addr: %q}, join: [%s], disk: {ballast: 0}}
-storage: {filesystem: {rootdirectory: %q, shared: true}}
-replica: {filesystem: {rootdirectory: %q, shared: true}, keepfor: 1s, maxdelete: 100}
-backup: {keep: 1, keepfor: 0s, encryption: {identityfile: %q, recipients: [%s]}}
+storage:
+%s
+%s
+backup: {enabled: %t, keep: 1, keepfor: 0s, encryption: {identityfile: %q, recipients: [%s]}}
 standby: {enabled: %t}
 gc: {schedule: "@every 3s", unsafeshort: true, grace: 5s, delay: 1s, orphans: 1s, uploads: 10s}
 trash: {keep: 0}
@@ -94,13 +94,17 @@ func (s *site) configure() {
 			join = append(join, n.GossipAddr)
 		}
 	}
-	store, replica := s.store.path, s.replica.path
+	store, replica := s.store.config, s.replica.config
 	if s.exchanged {
 		store, replica = replica, store
 	}
+	replica = "replica:\n" + replica + "  keepfor: 1s\n  maxdelete: 100"
+	if s.noBackups { // A replica needs backups.
+		replica = ""
+	}
 	for _, n := range s.nodes {
 		config := fmt.Sprintf(siteConfig, n.Addr, n.DebugAddr, n.Name, s.path(n.Name), s.path("secret"), n.PeerAddr, n.GossipAddr,
-			strings.Join(join, ", "), store, replica, s.path("backup.key"), s.recipient, s.isStandby)
+			strings.Join(join, ", "), store, replica, !s.noBackups, s.path("backup.key"), s.recipient, s.isStandby)
 		harness.ReplaceFile(s.t, n.ConfigFile, config)
 	}
 }
@@ -110,19 +114,23 @@ func isRunning(n *harness.Node) bool { return n.Proc != nil && !n.Proc.Exited() 
 // start starts the nodes that do not run, and waits until each has exited or opened its listener.
 func (s *site) start() {
 	s.configure()
+	if s.staysDown {
+		return
+	}
 	for _, n := range s.nodes {
 		if !isRunning(n) {
 			n.StartAllowingExit()
 		}
 	}
 	for _, n := range s.nodes {
-		harness.Eventually(s.t, harness.SettleTimeout, n.Name+" to start", func() error {
+		err := retry(harness.SettleTimeout, func() error {
 			if !isRunning(n) {
 				return nil
 			}
 			_, err := harness.HTTPGet("http://"+n.DebugAddr+"/livez", 2*time.Second)
 			return err
 		})
+		harness.Must(s.t, err)
 	}
 }
 
@@ -166,10 +174,30 @@ func (s *site) wipe() {
 	}
 }
 
-// whileStopped calls do while the site's processes are stopped, so that the call is atomic for the site.
-func (s *site) whileStopped(do func()) {
-	s.eachProcess((*harness.Process).Pause)
-	defer s.eachProcess((*harness.Process).Resume)
+// isolate gives the site its own cluster secret, which keeps copied nodes apart from their originals.
+func (s *site) isolate() {
+	harness.ReplaceFile(s.t, s.path("secret"), harness.DigestOf([]byte(s.dir))+"\n")
+}
+
+// cloneDisks replaces the data directories with those of an image.
+func (s *site) cloneDisks(image siteImage) {
+	for _, n := range s.nodes {
+		volume(s.path(n.Name)).replace(s.t, image.data[n.Slot])
+	}
+}
+
+// whileStopped calls do while the processes that write to the active site's volumes are stopped, so that the call is atomic for them.
+func (r *pairRun) whileStopped(do func()) {
+	r.active.eachProcess((*harness.Process).Pause)
+	defer r.active.eachProcess((*harness.Process).Resume)
+	if r.staging != nil {
+		r.staging.eachProcess((*harness.Process).Pause)
+		defer r.staging.eachProcess((*harness.Process).Resume)
+	}
+	if r.gateway != nil {
+		r.gateway.Server.Pause()
+		defer r.gateway.Server.Resume()
+	}
 	do()
 }
 
@@ -180,9 +208,11 @@ type siteImage struct {
 	volumes map[volume]fileTree
 }
 
-func (s *site) capture() siteImage {
+// capture returns the files of the active site.
+func (r *pairRun) capture() siteImage {
+	s := r.active
 	image := siteImage{taken: time.Now(), volumes: map[volume]fileTree{}}
-	s.whileStopped(func() {
+	r.whileStopped(func() {
 		for _, n := range s.nodes {
 			image.data = append(image.data, volume(s.path(n.Name)).read(s.t))
 		}
@@ -219,82 +249,4 @@ func runCLI(n *harness.Node, command string) (string, error) {
 		err = fmt.Errorf("pontoon %s: %w: %s", command, err, out)
 	}
 	return strings.ReplaceAll(string(out), " --config "+n.ConfigFile, ""), err
-}
-
-// siteStatus is the output of `pontoon status -o json`.
-type siteStatus struct {
-	requested time.Time
-
-	Node struct {
-		Checks []struct{ Detail string }
-	}
-	Cluster struct{ ID string }
-	Store   struct{ Problem string }
-	Advice  []string
-	Jobs    []struct {
-		Name     string
-		Problems []struct{ Message, Advice string }
-	}
-	Protection struct {
-		Losses     []lossClaim
-		LostImages []string
-	}
-}
-
-// lossClaim is what the status says about one kind of loss.
-type lossClaim struct {
-	Kind, AtRisk, Detail, Advice string
-	Survivable                   bool
-}
-
-// status returns the status of a random node. If that node does not respond, the result has the error as its only advice.
-func (r *pairRun) status() siteStatus {
-	n := r.active.nodes[time.Now().UnixMilli()%int64(len(r.active.nodes))]
-	status := siteStatus{requested: time.Now()}
-	if !isRunning(n) {
-		status.Advice = []string{harness.Tail(n.LogFile(), 2)}
-		return status
-	}
-	out, _ := runCLI(n, "status -o json") // The command also fails if the node is only not ready.
-	_, object, _ := strings.Cut(out, "{")
-	if err := json.NewDecoder(strings.NewReader("{" + object)).Decode(&status); err != nil {
-		status.Advice = []string{out}
-	}
-	return status
-}
-
-func (s siteStatus) claim(kind string) lossClaim {
-	for _, claim := range s.Protection.Losses {
-		if claim.Kind == kind {
-			return claim
-		}
-	}
-	return lossClaim{Kind: kind, Detail: "the status does not list this loss"}
-}
-
-// problems returns each problem together with its advice.
-func (s siteStatus) problems() (all []string) {
-	for _, check := range s.Node.Checks {
-		if check.Detail != "" {
-			all = append(all, check.Detail)
-		}
-	}
-	if s.Store.Problem != "" {
-		all = append(all, s.Store.Problem)
-	}
-	for _, job := range s.Jobs {
-		for _, p := range job.Problems {
-			all = append(all, fmt.Sprintf("job %s: %s: %s", job.Name, p.Message, p.Advice))
-		}
-	}
-	return append(slices.Compact(all), s.unsurvivable()...)
-}
-
-func (s siteStatus) unsurvivable() (all []string) {
-	for _, kind := range lossKinds {
-		if claim := s.claim(kind); !claim.Survivable {
-			all = append(all, fmt.Sprintf("loss of %s: %s: %s", kind, claim.Detail, claim.Advice))
-		}
-	}
-	return all
 }

@@ -8,6 +8,8 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -34,6 +36,21 @@ func (r *pairRun) newVolume() volume {
 type mountPoint struct {
 	path   string
 	volume volume
+	// config holds the settings of the store.
+	config string
+}
+
+// mount returns a new mount point of a site, which shows v. On S3, it is a bucket in the directory of the gateway.
+func (r *pairRun) mount(s *site, name string, v volume) mountPoint {
+	directory := harness.Directory{Root: s.path(name)}
+	m := mountPoint{directory.Root, v, directory.YAML()}
+	if r.gateway != nil {
+		bucket := *r.gateway
+		bucket.Name = filepath.Base(s.dir) + "-" + name
+		m = mountPoint{filepath.Join(bucket.Root, bucket.Name), v, bucket.YAML()}
+	}
+	m.show(s.t, v)
+	return m
 }
 
 // show atomically makes v visible at the mount point.
@@ -48,6 +65,8 @@ type fileTree map[string]treeEntry
 type treeEntry struct {
 	fs.FileInfo
 	content []byte
+	// attributes holds the extended attributes, in which the gateway keeps the ETag and the checksums of an object.
+	attributes map[string][]byte
 }
 
 // find returns the path of a file with the content, or "".
@@ -76,6 +95,9 @@ func (v volume) read(t *testing.T) fileTree {
 		if err == nil && !d.IsDir() {
 			entry.content, err = os.ReadFile(v.path(name))
 		}
+		if err == nil && !d.IsDir() && *mistakesStore == "s3" {
+			entry.attributes, err = readAttributes(v.path(name))
+		}
 		if errors.Is(err, fs.ErrNotExist) {
 			return nil
 		}
@@ -83,6 +105,27 @@ func (v volume) read(t *testing.T) fileTree {
 		return err
 	}))
 	return tree
+}
+
+// readAttributes returns the extended attributes that programs have set on a file.
+func readAttributes(path string) (map[string][]byte, error) {
+	buffer := make([]byte, 4096)
+	size, err := syscall.Listxattr(path, buffer)
+	if err != nil {
+		return nil, err
+	}
+	attributes := map[string][]byte{}
+	for name := range strings.SplitSeq(string(buffer[:size]), "\x00") {
+		if !strings.HasPrefix(name, "user.") {
+			continue
+		}
+		size, err := syscall.Getxattr(path, name, buffer)
+		if err != nil {
+			return nil, err
+		}
+		attributes[name] = bytes.Clone(buffer[:size])
+	}
+	return attributes, nil
 }
 
 // replace replaces the content of the volume. A full volume stays full.
@@ -103,6 +146,9 @@ func (v volume) replace(t *testing.T, tree fileTree) {
 			continue
 		}
 		harness.Must(t, os.WriteFile(v.path(name), entry.content, entry.Mode().Perm()))
+		for attribute, value := range entry.attributes {
+			harness.Must(t, syscall.Setxattr(v.path(name), attribute, value, 0))
+		}
 		harness.Must(t, os.Chtimes(v.path(name), time.Time{}, entry.ModTime()))
 	}
 }
