@@ -29,7 +29,8 @@ func (a *Archive) Put(ctx context.Context, name string, body []byte) error {
 		return fmt.Errorf("put: %w", err)
 	}
 	in := &s3.PutObjectInput{Key: aws.String(a.b.prefix + name)}
-	if !strings.HasPrefix(name, auxiliaryPrefix+"marker/") { // Colder classes charge extra for small objects that are read often.
+	// Colder classes charge extra for small objects that are read often or deleted soon.
+	if !strings.HasPrefix(name, auxiliaryPrefix+"marker/") && !isTransient(name) {
 		in.StorageClass = types.StorageClass(a.b.config.StorageClass)
 	}
 	if _, err := a.b.putIfAbsent(ctx, in, body); err != nil {

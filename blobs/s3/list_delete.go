@@ -53,7 +53,7 @@ func (b *bucket) deleteObjects(ctx context.Context, objects []types.ObjectIdenti
 	switch versioned, err := b.usesVersions(ctx); {
 	case err != nil:
 		return fmt.Errorf("delete: %w", err)
-	case versioned:
+	case versioned && !b.areHeads(objects):
 		return b.deleteAllVersions(ctx, objects)
 	}
 	var failed []error

@@ -358,3 +358,16 @@ func TestPathStyleControlsBucketAddressing(t *testing.T) {
 		}
 	}
 }
+
+func TestHeadsAndMarkersHaveTheDefaultStorageClass(t *testing.T) {
+	for name, want := range map[string]string{"pontoon-backup/a": "STANDARD_IA", "pontoon-head/a": "", "pontoon-marker/a": "", "pontoon-probe/a": ""} {
+		address, created := recorder(t)
+		s := open(t, Config{RegionEndpoint: address, Bucket: "layers", ForcePathStyle: true, AccessKey: "a", SecretKey: "b", StorageClass: "STANDARD_IA"})
+		if err := s.Archive().Put(t.Context(), name, []byte("x")); err != nil {
+			t.Fatal(err)
+		}
+		if got := created()[0].Header.Get("X-Amz-Storage-Class"); got != want {
+			t.Errorf("%s: storage class %q, want %q", name, got, want)
+		}
+	}
+}

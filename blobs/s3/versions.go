@@ -82,6 +82,7 @@ func (b *bucket) listVersions(
 			id:       aws.ToString(m.VersionId),
 			isLatest: aws.ToBool(m.IsLatest),
 			isMarker: true,
+			modified: aws.ToTime(m.LastModified),
 		})
 	}
 	for _, v := range out.Versions {
@@ -137,10 +138,14 @@ const (
 	archivedObject
 	// mutableObject is one of blobs.Objects, such as an ownership marker.
 	mutableObject
+	// transientObject is never undeleted, and its lock is never extended.
+	transientObject
 )
 
 func (b *bucket) kindOf(v version) objectKind {
 	switch name := strings.TrimPrefix(v.key, b.prefix); {
+	case isTransient(name):
+		return transientObject
 	case strings.HasPrefix(name, objectsPrefix):
 		return mutableObject
 	case strings.HasPrefix(name, auxiliaryPrefix):
@@ -251,14 +256,22 @@ func (b *bucket) deleteAllVersions(ctx context.Context, objects []types.ObjectId
 
 // deleteVersion permanently deletes a version or a delete marker. It returns nil if the version is locked.
 func (b *bucket) deleteVersion(ctx context.Context, v version) error {
-	err := b.call(ctx, 0, func(ctx context.Context) error {
+	_, err := b.deleteUnlessLocked(ctx, v)
+	return err
+}
+
+func (b *bucket) deleteUnlessLocked(ctx context.Context, v version) (deleted bool, err error) {
+	err = b.call(ctx, 0, func(ctx context.Context) error {
 		_, err := b.client.DeleteObject(ctx, &s3.DeleteObjectInput{Bucket: &b.config.Bucket, Key: &v.key, VersionId: &v.id})
 		return err
 	})
-	if err == nil || isVersionGone(err) || (!v.isMarker && b.isLocked(ctx, v, err)) {
-		return nil
+	if err == nil || isVersionGone(err) {
+		return true, nil
 	}
-	return fmt.Errorf("delete a version of %q: %w", v.key, withPermission(err, "s3:DeleteObjectVersion"))
+	if !v.isMarker && b.isLocked(ctx, v, err) {
+		return false, nil
+	}
+	return false, fmt.Errorf("delete a version of %q: %w", v.key, withPermission(err, "s3:DeleteObjectVersion"))
 }
 
 func isVersionGone(err error) bool {

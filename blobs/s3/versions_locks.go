@@ -51,7 +51,7 @@ func (b *bucket) readDefaultRetention(ctx context.Context) (r defaultRetention, 
 
 // MaintainVersions extends the locks of the objects for which needed returns true to the bucket's default
 // retention, if less than half of it remains. It calls needed concurrently. It also deletes the unlocked old versions of
-// blobs.Objects, of which every write leaves one. An error for one object does not stop the others.
+// blobs.Objects, of which every write leaves one, and of deleted heads. An error for one object does not stop the others.
 func (s *Store) MaintainVersions(ctx context.Context, needed func(key string) (bool, error)) error {
 	if versioned, err := s.usesVersions(ctx); err != nil || !versioned {
 		return err
@@ -69,10 +69,10 @@ func (s *Store) MaintainVersions(ctx context.Context, needed func(key string) (b
 		var work []version
 		for _, v := range page {
 			switch {
-			case v.isMarker:
-			case s.kindOf(v) != mutableObject:
+			case s.isExpiredTransient(v, r):
 				work = append(work, v)
-			case s.isOldProbe(v, r):
+			case v.isMarker, s.kindOf(v) == transientObject:
+			case s.kindOf(v) != mutableObject:
 				work = append(work, v)
 			case v.key != replaced: // It is kept even behind a delete marker, for Undelete.
 				replaced = v.key
@@ -84,10 +84,12 @@ func (s *Store) MaintainVersions(ctx context.Context, needed func(key string) (b
 			}
 		}
 		err = eachVersion(work, func(v version) error {
-			if s.isOldProbe(v, r) || (s.kindOf(v) == mutableObject && !v.isLatest) {
+			switch kind := s.kindOf(v); {
+			case kind == transientObject:
+				return s.purge(ctx, v.key)
+			case kind == mutableObject && !v.isLatest:
 				return s.deleteVersion(ctx, v)
-			}
-			if r.period == 0 {
+			case r.period == 0:
 				return nil
 			}
 			if need, err := needed(strings.TrimPrefix(v.key, s.prefix)); err != nil || !need {
@@ -101,11 +103,6 @@ func (s *Store) MaintainVersions(ctx context.Context, needed func(key string) (b
 		first = cmp.Or(first, err)
 	}
 	return first
-}
-
-// isOldProbe reports whether v is left from a test of conditional writes, which could not delete it because of its lock.
-func (b *bucket) isOldProbe(v version, r defaultRetention) bool {
-	return strings.HasPrefix(v.key, b.prefix+objectsPrefix+auxiliaryPrefix+"probe-") && time.Since(v.modified) > r.period+time.Hour
 }
 
 func (b *bucket) extendLock(ctx context.Context, v version, r defaultRetention) error {

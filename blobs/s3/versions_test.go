@@ -280,3 +280,48 @@ func TestInspectAcceptsLocksOnAReplica(t *testing.T) {
 		t.Errorf("a rule that deletes hidden layers: found %+v", found)
 	}
 }
+
+func TestDeletedHeadsStayHiddenUntilTheyArePurged(t *testing.T) {
+	b, ctx := newLockedBucket(t, 0, Config{}), t.Context()
+	const expired, locked, current = "pontoon-head/c/w-1.json", "pontoon-head/c/w-2.json", "pontoon-head/c/w-3.json"
+	archive := b.replica.Archive()
+	for _, name := range []string{expired, locked, current} {
+		b.check(archive.Put(ctx, name, []byte("h")))
+	}
+	b.lock(locked, types.ObjectLockRetentionModeCompliance, time.Now().Add(time.Hour))
+	b.check(archive.Delete(ctx, expired, locked))
+	b.check(b.replica.MaintainVersions(ctx, nil))
+	for o, err := range archive.List(ctx, "pontoon-head/", "") {
+		if err != nil || o.Key != current {
+			t.Errorf("listed %s, %v", o.Key, err)
+		}
+	}
+	for name, want := range map[string]int{expired: 0, locked: 2, current: 1} {
+		if got := b.versions(name); len(got) != want {
+			t.Errorf("%s has the versions %+v, want %d", name, got, want)
+		}
+	}
+}
+
+func TestHeadsAndProbesAreNeitherUndeletedNorLockedAgain(t *testing.T) {
+	b, ctx := newLockedBucket(t, 1, Config{}), t.Context()
+	const head, probe = "pontoon-head/c/w-1.json", "pontoon-probe/a"
+	b.check(b.plain.Archive().Put(ctx, head, []byte("h")))
+	b.check(b.plain.Archive().Put(ctx, probe, []byte("p")))
+	_, err := b.plain.PutIfAbsent(ctx, "pontoon-probe-a", []byte("p"))
+	b.check(err)
+	names := []string{head, probe, objectsPrefix + "pontoon-probe-a"}
+	b.hide(names...)
+	if n, err := b.replica.UndeleteData(ctx); n != 0 || err != nil {
+		t.Errorf("UndeleteData = %d, %v", n, err)
+	}
+	if h, err := b.plain.Undelete(ctx); h != (Hidden{}) || err != nil {
+		t.Errorf("Undelete = %+v, %v", h, err)
+	}
+	b.check(b.replica.MaintainVersions(ctx, func(key string) (bool, error) { return false, fmt.Errorf("the lock of %s may be extended", key) }))
+	for _, name := range names {
+		if !b.versions(name)[0].isMarker {
+			t.Errorf("%s was undeleted", name)
+		}
+	}
+}

@@ -2,6 +2,7 @@ package s3
 
 import (
 	"context"
+	"slices"
 	"sync/atomic"
 )
 
@@ -19,7 +20,7 @@ func (s *Store) ListHidden(ctx context.Context) (Hidden, error) {
 }
 
 // Undelete removes the delete markers from the registry's objects, and counts the objects that were hidden. It deletes no
-// data, so it can be repeated after an error.
+// data, so it can be repeated after an error. Heads and test objects stay deleted.
 func (s *Store) Undelete(ctx context.Context) (Hidden, error) {
 	return s.undelete(ctx, func(version) bool { return true })
 }
@@ -48,6 +49,7 @@ func (s *Store) undelete(ctx context.Context, remove func(version) bool) (h Hidd
 		if err != nil {
 			return h, err
 		}
+		page = slices.DeleteFunc(page, func(v version) bool { return s.kindOf(v) == transientObject })
 		for _, v := range page {
 			switch {
 			case v.isMarker && v.isLatest:

@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -18,8 +17,10 @@ import (
 const (
 	// headPrefix starts the names of heads, which are CLUSTER/WRITER-NUMBER.json. It must never change.
 	headPrefix = "pontoon-head/"
-	// maxListedHeads limits a listing. A location has that many heads only if it does not allow deleting them.
-	maxListedHeads = 100_000
+	// maxWriters limits the processes that have a head in one location. None can be skipped, because each may be another copy.
+	maxWriters = 100_000
+	// maxOlderHeads limits the replaced heads that a listing returns, and so the retries in a location that rejects deletions.
+	maxOlderHeads = 10
 	// headAttempts limits the listings that are repeated because a head was replaced before it could be read.
 	headAttempts = 3
 )
@@ -55,23 +56,32 @@ func headName(clusterID, writer string, number uint64) string {
 	return fmt.Sprintf("%s%s/%s-%012d.json", headPrefix, clusterID, writer, number)
 }
 
-// listHeads returns the name of each writer's newest head, and the names of the older ones.
+// listHeads returns the name of each writer's newest head, and the names of the oldest replaced heads, whose locks end first.
 func listHeads(ctx context.Context, archive blobs.Archive, clusterID string) (newest, older []string, err error) {
-	prefix, byWriter := headPrefix+clusterID+"/", map[string]string{}
+	prefix, byWriter := headPrefix+clusterID+"/", map[string]blobs.Object{}
+	var replaced []blobs.Object
 	for o, err := range archive.List(ctx, prefix, "") {
 		if err != nil {
 			return nil, nil, fmt.Errorf("list %s: %w", prefix, err)
 		}
-		if len(older)+len(byWriter) == maxListedHeads {
-			return nil, nil, fmt.Errorf("%s has more than %d objects: allow Pontoon to delete them", prefix, maxListedHeads)
+		if len(byWriter) > maxWriters {
+			return nil, nil, fmt.Errorf("%s has objects of more than %d processes: allow Pontoon to delete them", prefix, maxWriters)
 		}
 		writer, _, _ := strings.Cut(strings.TrimPrefix(o.Key, prefix), "-")
 		if before, found := byWriter[writer]; found {
-			older = append(older, before)
+			replaced = append(replaced, before)
+			slices.SortStableFunc(replaced, func(a, b blobs.Object) int { return a.Modified.Compare(b.Modified) })
+			replaced = replaced[:min(len(replaced), maxOlderHeads)]
 		}
-		byWriter[writer] = o.Key
+		byWriter[writer] = o
 	}
-	return slices.Collect(maps.Values(byWriter)), older, nil
+	for _, o := range byWriter {
+		newest = append(newest, o.Key)
+	}
+	for _, o := range replaced {
+		older = append(older, o.Key)
+	}
+	return newest, older, nil
 }
 
 // readHeads reads the heads that the previous comparison has not read.
