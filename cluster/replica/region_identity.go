@@ -31,7 +31,7 @@ func (m regionMarker) next(system *metav1.System, stores meta.RegionStores, regi
 		want.ID = row.GetMarkerId()
 	case same && m.Claim == want.Claim:
 		return m, nil
-	case ours && !byOperator:
+	case ours && !byOperator && system.GetVersion() >= meta.StoreIdentityVersion:
 		return m, fmt.Errorf("it is the store that was declared lost: configure an empty store, "+
 			"or use it again with `pontoon region add %s`", region)
 	case system.GetVersion() >= meta.StoreIdentityVersion:

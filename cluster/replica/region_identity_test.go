@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/pontoon-registry/pontoon/meta"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
 // withEntry returns a node in eu that is not running, and has another store in the entry of a region.
@@ -75,6 +76,9 @@ func TestALostStoreIsUsedAgainOnlyOnACommand(t *testing.T) {
 			if meta.Accepts(c.stores().Named(region)) {
 				t.Fatalf("the lost store of %s is in use", region)
 			}
+			if err := c.nodes["eu1"].Check(t.Context()); !strings.Contains(fmt.Sprint(err), "`pontoon region add "+region+"`") {
+				t.Errorf("the problem does not name the command: %v", err)
+			}
 			c.addAll()
 			c.expectIn("eu us ap", l)
 		}
@@ -101,5 +105,15 @@ func TestAReplacedStoreIsNotUsedByANodeWithTheOldEntry(t *testing.T) {
 		if err := c.nodes["us1"].Check(ctx); !strings.Contains(fmt.Sprint(err), "has been replaced") {
 			t.Errorf("the old store: %v", err)
 		}
+	})
+}
+
+func TestALostStoreIsRefilledAutomaticallyBeforeFinalization(t *testing.T) {
+	withRegions(t, testTransit, "eu1", func(t *testing.T, c *testRegions) {
+		c.addAll()
+		c.must(`change_region_store {region: "ap" step: REGION_STORE_STEP_LOSE}`)
+		system := &metav1.System{ClusterId: "c0", Version: meta.StoreIdentityVersion - 1}
+		_, err := regionMarker{Cluster: "c0", Region: "ap"}.next(system, c.stores(), "ap", false)
+		check(t, err)
 	})
 }

@@ -120,7 +120,7 @@ func (r *Regions) evaluate(v *meta.View, row *metav1.RegionStore, p *probeResult
 	case err != nil:
 		return err
 	case row.GetState() == metav1.RegionStoreState_REGION_STORE_STATE_NEW:
-		return errDeclaredLost
+		return fmt.Errorf("%w; to use the old store again, run `pontoon region add %s`", errDeclaredLost, row.GetRegion())
 	case r.isSingle(v): // The ownership marker identifies it. After a restore, the region marker names the old cluster.
 		return nil
 	case p.err != nil:

@@ -26,6 +26,7 @@ func newRegionDeclareLost(a *app) *cobra.Command {
 			}
 			return previewAndDelete(a, cmd, flags, send, func(w io.Writer, action string, res *adminv1.DeclareRegionLostResponse) {
 				verb.Say(w, "%s the records of all copies in region %s, so that its store is refilled", action, args[0])
+				verb.Say(w, "an empty store is refilled automatically; to use the old store again, run `pontoon region add %s`", args[0])
 				writeRegionImpact(w, res.GetImpact(), "their images must be pushed again")
 			})
 		},

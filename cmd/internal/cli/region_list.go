@@ -27,7 +27,7 @@ func newRegionList(a *app) *cobra.Command {
 			"  filling     in use, and receiving the layers from before it was added\n" +
 			"  filled      in use, and receiving new layers\n" +
 			"  draining    being removed\n" +
-			"  lost        declared lost, and refilled as soon as its location responds\n" +
+			"  lost        declared lost, and refilled when an empty store replaces it, or after `pontoon region add`\n" +
 			"  UNUSABLE    the responding node cannot use it",
 		Example: "  pontoon region list\n  pontoon region list --wait 1h", Args: exactArgs(0),
 		RunE: func(cmd *cobra.Command, _ []string) error { return a.showRegions(cmd.Context(), wait) },
