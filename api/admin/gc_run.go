@@ -13,9 +13,20 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
+// releaseChecker is implemented by a Collector that can detect other copies of the cluster.
+type releaseChecker interface {
+	// CheckRelease returns an error if leftovers must not be released for deletion now.
+	CheckRelease(context.Context) error
+}
+
 func (s *gcService) RunCycle(
 	ctx context.Context, req *adminv1.RunCycleRequest, stream *connect.ServerStream[adminv1.RunCycleResponse],
 ) error {
+	if checker, ok := s.collector.(releaseChecker); ok && req.GetDeleteLeftovers() {
+		if err := checker.CheckRelease(ctx); err != nil {
+			return err
+		}
+	}
 	requestIndex, err := s.proposeCycle(ctx, &metav1.RequestCycle{DeleteLeftovers: req.GetDeleteLeftovers()})
 	if err != nil {
 		return err

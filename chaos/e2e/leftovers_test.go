@@ -92,3 +92,50 @@ func TestARunningNodeReclaimsItsOrphansAndResumesUploads(t *testing.T) {
 	harness.Must(t, client.CommitUpload(t.Context(), location, harness.DigestOf(layer)))
 	harness.Must(t, client.PullBlob(t.Context(), "app", harness.DigestOf(layer)))
 }
+
+func TestLeftoversAreNotReleasedDuringTwoHistories(t *testing.T) {
+	t.Parallel()
+	d := newRevertible(t, 1, "")
+	clone := d.clone("")
+	clone.start()
+	clone.n.PushSmall("app", "cloned")
+	clone.stop()
+	d.n.WaitForOutput("two histories", "status")
+	d.expectRejected("cannot delete leftovers", "gc", "run", "--delete-leftovers", "--yes")
+	d.n.MustCLI("cluster", "resume", "--discard-newer", "--yes")
+	d.n.MustCLI("gc", "run", "--delete-leftovers", "--yes", "--wait")
+}
+
+// Both copies know the upload's storage key. Without backups, only the original's head shows that it was committed.
+func TestACloneKeepsAnOpenUploadThatTheOriginalCommitted(t *testing.T) {
+	t.Parallel()
+	const noBackups = "backup: {enabled: false}\n"
+	d := newRevertible(t, 1, noBackups)
+	client, layer := harness.NewClient(d.n.URL()), harness.RandomBytes("layer", 2000)
+	location, err := client.OpenUpload(t.Context(), "app")
+	harness.Must(t, err)
+	location, err = client.Patch(t.Context(), location, 0, layer)
+	harness.Must(t, err)
+	clone := d.clone(noBackups + "gc: {unsafeshort: true, uploads: 1s, delay: 1s}\n")
+	harness.Must(t, client.CommitUpload(t.Context(), location, harness.DigestOf(layer)))
+	d.stop()
+	clone.start()
+	clone.expectPaused("its stores were used by a newer state")
+	if !d.store.Contains(t, layer) {
+		t.Error("the layer was deleted")
+	}
+}
+
+func TestACloneThatSharesOnlyTheReplicaPostponesItsDeletions(t *testing.T) {
+	t.Parallel()
+	withReplica := harness.ReplicaYAML(harness.NewDirectory(t))
+	d := newRevertible(t, 1, withReplica)
+	d.waitReplicated()
+	clone := d.clone(withReplica)
+	clone.start()
+	clone.n.WaitForOutput("belong to another copy", "status")
+	clone.stop()
+	harness.Must(t, os.RemoveAll(filepath.Join(d.store.Root, "pontoon-head")))
+	d.n.MustCLI("cluster", "resume", "--dry-run") // It compares the stores.
+	d.expectRejected("within gc.delay", "storage", "prune-replica", "--yes")
+}

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/pontoon-registry/pontoon/blobs"
+	"github.com/pontoon-registry/pontoon/cluster/internal/job"
 	"github.com/pontoon-registry/pontoon/cluster/journal"
 	"github.com/pontoon-registry/pontoon/meta/health"
 )
@@ -211,7 +212,10 @@ func (s *shipper) sweepFormerNodes(ctx context.Context, prefix string, c cluster
 	if err != nil || len(due) == 0 {
 		return err
 	}
-	if err := s.cfg.Owns(ctx); err != nil {
+	switch err := s.cfg.Owns(ctx); {
+	case errors.Is(err, job.ErrPostponed):
+		return nil
+	case err != nil:
 		return err
 	}
 	return s.cfg.Archive.Delete(ctx, due...)

@@ -186,6 +186,10 @@ func (r *retryState) record(ctx context.Context, k *Keeper, step, message string
 	}
 	r.next = job.Backoff{Initial: retryInitial, Max: retryMax}.Next(r.next)
 	r.until = time.Now().Add(r.next)
+	if errors.Is(err, job.ErrPostponed) {
+		err = nil // It is reported as a success, and retried.
+		return
+	}
 	k.cfg.Metrics.BackupFailed(step)
 	k.cfg.Logger.Error(message, "step", step, "again", r.next, "error", err)
 }

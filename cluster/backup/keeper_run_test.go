@@ -11,6 +11,7 @@ import (
 
 	"github.com/pontoon-registry/pontoon/blobs"
 	"github.com/pontoon-registry/pontoon/blobs/blobstest"
+	"github.com/pontoon-registry/pontoon/cluster/internal/job"
 	"github.com/pontoon-registry/pontoon/meta"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
@@ -278,6 +279,19 @@ func TestDeletionRequiresStoreOwnership(t *testing.T) {
 		synctest.Wait()
 		stop()
 		w.checkConsistent()
+	})
+}
+
+func TestPostponedRetentionIsNoFailure(t *testing.T) {
+	withFixture(t, Config{Schedule: "@every 10m", Keep: 1}, func(w *fixture) {
+		w.owns = job.ErrPostponed
+		stop := w.lead()
+		scenario(w)
+		scenario(w)
+		stop()
+		if w.metrics.count(StepRetain) > 0 {
+			t.Errorf("retention failed: %s", w.lines)
+		}
 	})
 }
 

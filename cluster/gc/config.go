@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/pontoon-registry/pontoon/blobs"
+	"github.com/pontoon-registry/pontoon/cluster/internal/job"
 	"github.com/pontoon-registry/pontoon/cluster/schedule"
 	"github.com/pontoon-registry/pontoon/meta"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
@@ -18,7 +19,7 @@ import (
 var ErrNotOwner = errors.New("the store does not belong to this cluster")
 
 // ErrPostponed is returned by a Mark while another copy of the cluster may need the objects. It is no failure of a cycle.
-var ErrPostponed = errors.New("nothing is deleted for now")
+var ErrPostponed = job.ErrPostponed
 
 // Mark is the store's ownership marker, which must be checked before every delete (GC-9). It is unrelated to the mark phase.
 type Mark interface {

@@ -32,6 +32,8 @@ type maintenance struct {
 	comparedAt uint64
 	// requested is true for an operator's command. Its comparison records only the missing layers, which queued counts.
 	requested bool
+	// postponed is true if the last sweep was not allowed to delete.
+	postponed bool
 	queued    int
 }
 
@@ -105,6 +107,9 @@ func (m *maintenance) run(ctx context.Context) error {
 		return fmt.Errorf("compare layers: %w", err)
 	}
 	position, complete := m.progress()
+	if m.postponed {
+		interval = min(interval, postponedInterval)
+	}
 	sweepIsDue := time.Since(m.swept) >= interval || m.approved != row.GetApprovedThrough()
 	if complete.Index > 0 && sweepIsDue {
 		err = m.sweep(ctx, position, complete.Index)

@@ -197,6 +197,8 @@ type testCluster struct {
 	notOwner, wrongStore atomic.Bool
 	began                time.Time
 	clock                int64
+	// postponed makes Config.MayDelete postpone deletions.
+	postponed atomic.Bool
 	// checkpointBytes is Config.CheckpointBytes.
 	checkpointBytes int64
 	// standbyMaxAge is Config.StandbyMaxAge. backupInterval defaults to testBackupInterval.
@@ -267,6 +269,12 @@ func (c *testCluster) lead() {
 		Ledger: c, Primary: c.primary.adapter(), Replica: c.replica.adapter(), PrimaryName: primaryName,
 		Imported: func(string) (blobs.Source, error) { return c.imported, nil },
 		Admit:    failIf(&c.wrongStore), Owns: failIf(&c.notOwner), Archived: keeper.Archived, OnlyTicksAfter: keeper.OnlyTicksAfter,
+		MayDelete: func(context.Context) error {
+			if c.postponed.Load() {
+				return job.ErrPostponed
+			}
+			return nil
+		},
 		MayBeLost: func(ctx context.Context, _, _ string, _ int64) error { return failIf(&c.notOwner)(ctx) },
 		KeepFor:   max(testKeepFor, c.backupInterval), MaxDeletePercent: 25, Log: discard, CheckpointBytes: c.checkpointBytes, StandbyMaxAge: c.standbyMaxAge,
 	})

@@ -10,6 +10,7 @@ import (
 
 	"github.com/pontoon-registry/pontoon/blobs"
 	"github.com/pontoon-registry/pontoon/cluster/backup"
+	"github.com/pontoon-registry/pontoon/cluster/internal/job"
 	"github.com/pontoon-registry/pontoon/cluster/owner"
 	"github.com/pontoon-registry/pontoon/meta"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
@@ -20,6 +21,8 @@ const (
 	smallDeletion = 10
 	// multipartAge is the age at which an open multipart upload in the replica is assumed to be abandoned.
 	multipartAge = 7 * 24 * time.Hour
+	// postponedInterval is how often a sweep is repeated while another copy of the cluster postpones its deletions.
+	postponedInterval = 10 * time.Minute
 )
 
 // sweep copies the missing backups, deletes the expired ones, and then deletes the layers that only they needed (REPLICA-2).
@@ -29,7 +32,12 @@ func (m *maintenance) sweep(ctx context.Context, position backup.CopyPosition, c
 	if copyErr != nil && !errors.Is(copyErr, blobs.ErrNoRoom) { // A full replica needs the deletions.
 		return copyErr
 	}
-	return errors.Join(copyErr, m.deleteExpired(ctx, complete))
+	err := m.deleteExpired(ctx, complete)
+	m.postponed = errors.Is(err, job.ErrPostponed)
+	if m.postponed {
+		return copyErr
+	}
+	return errors.Join(copyErr, err)
 }
 
 func (m *maintenance) copyMissingBackups(ctx context.Context, position backup.CopyPosition) error {

@@ -256,3 +256,26 @@ func TestDiscardStopsQueueing(t *testing.T) {
 		c.expectComplete(2 * untilCopied)
 	})
 }
+
+func TestAPostponedSweepIsNoFailure(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *testCluster) {
+		c.postponed.Store(true)
+		c.push(10)
+		deleted := c.push(10)
+		c.lead()
+		c.expectComplete(untilCopied)
+		c.release(deleted)
+		time.Sleep(testBackupInterval + untilCopied)
+		c.forget(deleted)
+		c.expectComplete(untilExpired)
+		c.expectCopies(true, deleted)
+		for _, job := range c.jobs.Status(t.Context()) {
+			if len(job.Problems) > 0 {
+				t.Errorf("%s: %v", job.Name, job.Problems)
+			}
+		}
+		c.postponed.Store(false)
+		c.expectComplete(untilExpired)
+		c.expectCopies(false, deleted)
+	})
+}

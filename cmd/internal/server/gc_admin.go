@@ -2,6 +2,7 @@ package server
 
 import (
 	"context"
+	"errors"
 	"fmt"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
@@ -9,6 +10,7 @@ import (
 	"github.com/pontoon-registry/pontoon/cluster/gc"
 	"github.com/pontoon-registry/pontoon/cluster/owner"
 	"github.com/pontoon-registry/pontoon/cluster/replica"
+	"github.com/pontoon-registry/pontoon/cmd/internal/succession"
 	"github.com/pontoon-registry/pontoon/meta"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
@@ -47,6 +49,15 @@ func (g *garbageCollection) Plan(ctx context.Context, forgetEpochs []string, yie
 		sum.Problem = mark.Problem()
 	}
 	return yield(&adminv1.PlanCycleResponse{Kind: &adminv1.PlanCycleResponse_Sum{Sum: sum}})
+}
+
+// CheckRelease rejects a release while deletions are postponed. Cycles list no leftovers then, so the operator has not seen them.
+func (g *garbageCollection) CheckRelease(ctx context.Context) error {
+	err := g.pause.RequireDelete(ctx, "", succession.Leftovers)
+	if errors.Is(err, gc.ErrPostponed) {
+		return meta.Refuse(metav1.Kind_KIND_UNSUPPORTED, metav1.Noun_NOUN_CYCLE, "cannot delete leftovers: %s; see `pontoon status`", err)
+	}
+	return err
 }
 
 // Verify implements admin.Collector.

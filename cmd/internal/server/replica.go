@@ -11,6 +11,7 @@ import (
 	"github.com/pontoon-registry/pontoon/api/metrics"
 	"github.com/pontoon-registry/pontoon/blobs"
 	"github.com/pontoon-registry/pontoon/cluster/replica"
+	"github.com/pontoon-registry/pontoon/cmd/internal/succession"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 )
 
@@ -55,7 +56,7 @@ func (r *registry) openReplica(context.Context) error {
 			Imported:         r.legacyStores.Source,
 			Admit:            r.storeIdentity.Admit,
 			Owns:             r.gc.checkOwner,
-			MayDelete:        r.gc.checkMayDelete,
+			MayDelete:        func(ctx context.Context) error { return r.checkMayDeleteFromReplica(ctx, second.Location) },
 			MayBeLost:        r.checkMayBeLost,
 			Archived:         r.backup.job.Archived,
 			BackupKeys:       r.backup.keys,
@@ -77,6 +78,14 @@ func (r *registry) openReplica(context.Context) error {
 			CopiedBytes: s.CopiedBytes, Fallbacks: s.Fallbacks, Repairs: s.Repairs,
 		}
 	})
+}
+
+// checkMayDeleteFromReplica checks both stores, because another copy of the cluster may reach only one of them.
+func (r *registry) checkMayDeleteFromReplica(ctx context.Context, location string) error {
+	if err := r.gc.checkMayDelete(ctx); err != nil {
+		return err
+	}
+	return r.pause().RequireDelete(ctx, location, succession.Layers)
 }
 
 func (r *registry) leadReplica(ctx context.Context, a roleAssignment) error {
