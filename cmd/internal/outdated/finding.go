@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/pontoon-registry/pontoon/cluster/backup"
@@ -57,6 +58,15 @@ func (o ownHistory) activityOf(h head) succession.Activity {
 		return succession.Stopped
 	}
 	return succession.Silent
+}
+
+// retiredAfter is the time after which a stopped cluster counts as retired, if a restored cluster has taken its store.
+const retiredAfter = 24 * time.Hour
+
+// isWitnessValid reports whether the takeover that an own head has witnessed may still be a drill. For a later incarnation that
+// does not expire, because the advice of that pause would treat a different history as a newer one.
+func (o ownHistory) isWitnessValid(h head) bool {
+	return time.Since(h.Written) < retiredAfter || strings.HasPrefix(h.Witnessed, o.system.GetClusterId()+"/")
 }
 
 // evaluate compares records with a history that was read after them. watching is true if the previous finding is recent enough to
@@ -115,14 +125,14 @@ func (f *finding) findOwner(own ownHistory) succession.Owner {
 }
 
 // addHeads adds the branches of other copies, and the heads that may be deleted. It returns the successors that the cluster's own
-// recent heads have witnessed.
+// heads have witnessed.
 func (f *finding) addHeads(own ownHistory) (witnessed []string) {
 	for _, name := range slices.Sorted(maps.Keys(f.heads)) {
 		h := f.heads[name]
 		activity := own.activityOf(h)
 		if !own.isSameIncarnation(h.position()) {
 			f.addIncarnation(own, h.position())
-			if h.Incarnation < own.system.GetIncarnation() && activity == succession.Silent {
+			if h.Incarnation < own.system.GetIncarnation() && activity == succession.Silent && h.Witnessed == "" {
 				f.garbage = append(f.garbage, name)
 			}
 			continue
@@ -132,7 +142,7 @@ func (f *finding) addHeads(own ownHistory) (witnessed []string) {
 		b.Activity, b.Until = activity, h.validUntil()
 		if diverged {
 			f.Branches = append(f.Branches, b)
-		} else if activity != succession.Silent {
+		} else if own.isWitnessValid(h) {
 			witnessed = append(witnessed, h.Witnessed)
 		}
 		isGone := !b.HasChanges() && activity == succession.Silent && f.ForeignBackups == 0 && !own.lacks(f.position)

@@ -105,6 +105,22 @@ func TestAWitnessedTakeoverStaysWitnessed(t *testing.T) {
 	}
 }
 
+func TestAWitnessOutlastsARestart(t *testing.T) {
+	own := ownHistory{system: &metav1.System{ClusterId: "own", Incarnation: 1}, log: textLog("c")}
+	for _, c := range []struct {
+		successor string
+		stopped   time.Duration
+		pause     succession.Cause
+	}{{"restored", time.Hour, ""}, {"restored", 2 * retiredAfter, succession.Replaced}, {"own", 2 * retiredAfter, ""}} {
+		last := head{Incarnation: 1, Witnessed: c.successor + "/2", Written: time.Now().Add(-c.stopped)}
+		r := records{marker: owner.Ownership{Cluster: c.successor, Incarnation: 2}, heads: map[string]head{"h": last}}
+		f := evaluate(Location{}, r, own, finding{}, false)
+		if d := newFindings(succession.Cluster{}, []finding{f}); d.Pause != c.pause {
+			t.Errorf("%+v: got the pause %q", c, d.Pause)
+		}
+	}
+}
+
 func TestFailoverCauseIsThatOfTheReplica(t *testing.T) {
 	if succession.FailedOver != replica.FailoverCause {
 		t.Errorf("got %q, expected %q", succession.FailedOver, replica.FailoverCause)
