@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
-	"github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1/adminv1connect"
 )
 
 // siteStatus is the output of `pontoon status -o json`.
@@ -66,7 +65,7 @@ func requestStatus(n *harness.Node, status *siteStatus) error {
 		return new(net.Dialer).DialContext(ctx, "unix", filepath.Join(n.LogDir, n.Name, "pontoon.sock"))
 	}
 	client := http.Client{Transport: &http.Transport{DialContext: dial, DisableKeepAlives: true, DisableCompression: true}, Timeout: trialTime}
-	res, err := client.Post("http://localhost"+adminv1connect.StatusServiceGetStatusProcedure, "application/json", strings.NewReader("{}"))
+	res, err := client.Post("http://localhost/pontoon.admin.v1.StatusService/GetStatus", "application/json", strings.NewReader("{}"))
 	if err != nil {
 		return err
 	}
