@@ -63,6 +63,8 @@ const (
 	departedLeft     = "left the cluster"
 	departedRemoved  = "was removed from the cluster"
 	departedRecovery = "was left behind when the cluster was recovered without it"
+	// departedForGuest is never stored.
+	departedForGuest = departedRecovery + " (if that is a drill, stop the drill and start this node again)"
 )
 
 // departedError returns an ErrDeparted error with advice for the operator.
@@ -118,10 +120,14 @@ func (m *membership) watch(ctx context.Context) error {
 		if how == "" || ctx.Err() != nil || m.leaving.Load() {
 			return nil // if the node is leaving, leave records the departure and the caller of Leave stops the node
 		}
+		ident := m.dir.currentIdentity()
+		if how == departedForGuest {
+			return departedError(m.id, ident.ClusterID, &departure{How: how, When: time.Now()})
+		}
 		if err := m.recordDeparture(how); err != nil {
 			return err
 		}
-		ident := m.dir.currentIdentity()
+		ident = m.dir.currentIdentity()
 		return departedError(m.id, ident.ClusterID, ident.Departed)
 	})
 }
@@ -163,8 +169,12 @@ func (m *membership) forgetAddresses(members map[string]bool) error {
 
 // departureReason returns how this node's membership ended, or "" if it is not known to have ended.
 func (m *membership) departureReason(ctx context.Context) string {
-	if m.wasLeftBehind(ctx) {
+	switch recovered := m.findRecovered(ctx); {
+	case recovered == nil:
+	case !recovered.GetGuest():
 		return departedRecovery
+	case !m.ranBefore(ctx, min(time.Duration(recovered.GetUptime()), establishedAfter)):
+		return departedForGuest
 	}
 	leader, _ := m.leaders.Now()
 	known := len(m.raft.configuration().Servers) > 0
@@ -222,11 +232,11 @@ func (m *membership) knownPeers() []string {
 	return slices.Sorted(maps.Keys(ids))
 }
 
-// wasLeftBehind reports whether the cluster has a later incarnation, because an operator recovered it without this node.
+// findRecovered returns a node of a later incarnation, which an operator has recovered without this node, or nil.
 // Gossip is only a hint, so the peer must confirm it by RPC.
-func (m *membership) wasLeftBehind(ctx context.Context) bool {
+func (m *membership) findRecovered(ctx context.Context) *clusterv1.DescribeResponse {
 	if m.gossip == nil {
-		return false
+		return nil
 	}
 	ident := m.dir.currentIdentity()
 	ctx, cancel := context.WithTimeout(ctx, rpcTimeout)
@@ -237,10 +247,10 @@ func (m *membership) wasLeftBehind(ctx context.Context) bool {
 		}
 		d, err := m.peers.describe(ctx, p.ID)
 		if err == nil && d.GetClusterId() == ident.ClusterID && d.GetIncarnation() > ident.Incarnation {
-			return !d.GetGuest() || !m.ranBefore(ctx, min(time.Duration(d.GetUptime()), establishedAfter))
+			return d
 		}
 	}
-	return false
+	return nil
 }
 
 // establishedAfter is the uptime by which a node that returned after a recovery would have stopped.
@@ -250,12 +260,14 @@ const establishedAfter = time.Minute
 // began next to such a node is a drill until an operator resumes it.
 func (m *membership) ranBefore(ctx context.Context, uptime time.Duration) bool {
 	ident := m.dir.currentIdentity()
+	ctx, cancel := context.WithTimeout(ctx, rpcTimeout)
+	defer cancel()
 	return time.Since(m.began) > uptime || slices.ContainsFunc(m.gossip.Peers(), func(p gossip.Peer) bool {
 		if p.ClusterID != ident.ClusterID || p.Incarnation != ident.Incarnation {
 			return false
 		}
 		d, err := m.peers.describe(ctx, p.ID)
-		return err != nil || time.Duration(d.GetUptime()) > uptime // A departure is final, so it needs every response.
+		return err == nil && time.Duration(d.GetUptime()) > uptime
 	})
 }
 

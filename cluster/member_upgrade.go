@@ -131,9 +131,10 @@ func (u *upgrade) run(ctx context.Context, _ Leadership) error {
 		if time.Since(since) < u.cfg.upgradeAfter {
 			return nil
 		}
+		began := time.Now()
 		findings, err := checkUpgrade(u.state, u.cfg.Now())
 		if err != nil || len(findings) > 0 {
-			since = time.Now()
+			since = time.Now().Add(100 * time.Since(began)) // The check uses at most 1 % of a core.
 			return err
 		}
 		return u.raise(ctx, current, common, job.Envelope("system:upgrade", ""))

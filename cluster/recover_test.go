@@ -92,6 +92,9 @@ func TestRecoveryKeepsLogAndRejectsOldMembers(t *testing.T) {
 			if !errors.Is(old.err, ErrDeparted) || !strings.Contains(old.err.Error(), "recovered without it") || !strings.Contains(old.err.Error(), "empty the data directory") {
 				t.Errorf("it ended with %v", old.err)
 			}
+			if old.dir.currentIdentity().Departed != nil {
+				t.Error("a recovery that may be a drill has rejected the data directory permanently")
+			}
 		}
 		fresh := startJoining(t, alone, asIs)
 		eventually(t, "a new node joins", func() error { return fresh.Ready(t.Context()) })

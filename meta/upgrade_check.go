@@ -27,7 +27,7 @@ var upgradeChecks = []struct {
 	{versionOfRevocations, (*View).robotsWithReusedSecrets, "revokes the secrets of these robots, because they were revoked before",
 		"give the robots new secrets"},
 	{versionOfRevocations, (*View).objectsToReserve, "denies project admins changes to these objects",
-		"create them again as the project's admin"},
+		"if a project must control one, let its admin create a replacement, which is not possible for an ECR login"},
 	{versionOfRevocations, (*View).protectionsToReassign, "reassigns these objects to the registry-wide admins, whose files manage them",
 		"let the project's admin take them over with `pontoon apply`"},
 	{versionOfRevocations, (*View).anonymousAccessToDeny, "denies this anonymous access, which the settings under projects forbid",

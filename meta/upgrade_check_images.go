@@ -24,8 +24,11 @@ func (v *View) imagesFailingStricterPolicies(now int64) (images []string) {
 		v.scan(nameKey(nil, rangeTag, repository), nil, func(k, _ []byte) bool {
 			_, rest := cutName(k[1:])
 			tag, _ := cutName(rest)
-			d := Digest(v.tag(repository, tag).GetDigest())
-			if SubjectOfTag(tag) == "" && v.failsAt(upgraded, repository, d, now) {
+			rules := v.rulesForTag(repository, tag)
+			if len(rules) == 0 {
+				return true
+			}
+			if v.failsAt(upgraded, rules, repository, Digest(v.tag(repository, tag).GetDigest()), now) {
 				images = append(images, repository+":"+tag)
 			}
 			checked++
@@ -39,11 +42,21 @@ func (v *View) imagesFailingStricterPolicies(now int64) (images []string) {
 	return images
 }
 
+// rulesForTag returns the rules that select a tag, or that can deny pulls of its image.
+func (v *View) rulesForTag(repository, tag string) (rules []admissionRule) {
+	for _, rule := range admissionRules(v.policyOf(repository), v.system, repository) {
+		if appliesToTag(rule, tag) || (rule.GetRefusePulls() && SubjectOfTag(tag) == "") {
+			rules = append(rules, rule)
+		}
+	}
+	return rules
+}
+
 // failsAt reports whether an image meets a policy now, and fails it or loses a VEX statement with the upgraded system row.
-func (v *View) failsAt(upgraded *metav1.System, repository string, d Digest, now int64) bool {
+func (v *View) failsAt(upgraded *metav1.System, rules []admissionRule, repository string, d Digest, now int64) bool {
 	before, after := v.evaluator(repository, now), v.evaluator(repository, now)
 	after.system = upgraded
-	for _, rule := range admissionRules(before.policy, v.system, repository) {
+	for _, rule := range rules {
 		r := before.ruling(rule, d)
 		if r.Standing != Met {
 			continue

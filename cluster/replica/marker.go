@@ -174,13 +174,14 @@ func (r *Replica) claim(ctx context.Context, system *metav1.System, isNew, takeO
 		return m, "", explainUnsupported(err)
 	}
 	ours := m.Owner.Same(self)
+	takesBack := takeOver && m.belongsToSuccessor(self.Cluster)
 	switch {
 	case ours && strings.HasPrefix(m.ID, r.idPrefix()):
 		return m, version, nil
 	case ours: // The new ID records the location.
 	case version == "", m.Owner.PassesTo(self), takeOver && m.Owner.Cluster == self.Cluster:
 		m = Marker{Predecessors: m.Predecessors, Origin: m.Origin} // The progress refers to another log.
-	case takeOver && m.belongsToSuccessor(self.Cluster): // The successor's backups and layers stay, because it may be no drill.
+	case takesBack: // The successor's backups and layers stay, because it may be no drill.
 		own := slices.IndexFunc(m.Predecessors, func(o owner.Ownership) bool { return o.Cluster == self.Cluster })
 		m = Marker{Predecessors: m.Predecessors[:own], Origin: m.Origin}
 	case !m.belongsToPredecessor(system):
@@ -192,7 +193,7 @@ func (r *Replica) claim(ctx context.Context, system *metav1.System, isNew, takeO
 		m = Marker{Predecessors: all[max(0, len(all)-maxPredecessors):], Origin: m.Origin}
 	}
 	// A restored or recovered copy of a cluster that is still running does not own the primary store.
-	if !ours && system.GetIncarnation() > 1 {
+	if !ours && (system.GetIncarnation() > 1 || takesBack) {
 		if err := r.cfg.Owns(ctx); err != nil {
 			return m, "", fmt.Errorf("this cluster does not claim the replica, because it does not own the primary store: %w", err)
 		}
