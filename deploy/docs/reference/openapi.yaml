@@ -47,7 +47,7 @@ tags:
   - name: JoinTokenService
     description: JoinTokenService manages join tokens. With a token, one new host can fetch the configuration and the cluster secret from the cluster port of a node.
   - name: LockService
-    description: LockService grants named locks for a limited time. A paused client may still assume that it holds an expired lock. Two holders never have the same fencing token, and tokens only increase. Pass the token to the guarded resource, and reject lower tokens there (CLUSTER-4).
+    description: LockService grants named locks for a limited time. A paused client may still assume that it holds an expired lock. Each grant has a higher fencing token than the earlier ones. Across a restore, that requires a correct clock. Pass the token to the guarded resource, and reject lower tokens there (CLUSTER-4).
   - name: MemberService
     description: MemberService changes the cluster's membership. Any node accepts the calls and forwards them to the leader. A node is identified by its ID, or by its name if the name is unique.
   - name: MinAgeService
@@ -5699,7 +5699,7 @@ components:
           description: Why the cluster is outdated, and what resuming it would lose. Both are empty if it is paused only after a restore.
         paused:
           type: boolean
-          description: If false, all other fields are empty.
+          description: If false, only loss may be set, for a cluster with two histories.
         restoredFrom:
           type: string
           description: The cluster that this cluster was restored from, and the point in time of the restore.
