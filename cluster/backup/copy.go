@@ -165,7 +165,8 @@ func (c Copier) CopySnapshots(ctx context.Context, rows []meta.BackupItem) error
 	}
 	hasNewer := false
 	for _, snapshot := range slices.Backward(stored) {
-		if !snapshot.Complete || !(&backupState{rows: rows}).isRestorable(snapshot) {
+		isLater := snapshot.Incarnation > c.Incarnation // It belongs to a recovered copy, which may be a drill.
+		if isLater || !snapshot.Complete || !(&backupState{rows: rows}).isRestorable(snapshot) {
 			continue
 		}
 		err := c.copySnapshot(ctx, snapshot.Folder)

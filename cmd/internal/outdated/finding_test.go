@@ -121,6 +121,17 @@ func TestAWitnessOutlastsARestart(t *testing.T) {
 	}
 }
 
+func TestBackupsOfALaterIncarnationAreReported(t *testing.T) {
+	for incarnation, reported := range map[uint64]bool{1: false, 2: true} {
+		var g Guard
+		f := finding{records: records{archived: backup.Position{Incarnation: incarnation}}}
+		g.state.Store(&state{self: owner.Ownership{Incarnation: 1}, findings: newFindings(succession.Cluster{}, []finding{f})})
+		if err := g.CheckBackups(); (err != nil) != reported {
+			t.Errorf("incarnation %d: got %v", incarnation, err)
+		}
+	}
+}
+
 func TestFailoverCauseIsThatOfTheReplica(t *testing.T) {
 	if succession.FailedOver != replica.FailoverCause {
 		t.Errorf("got %q, expected %q", succession.FailedOver, replica.FailoverCause)

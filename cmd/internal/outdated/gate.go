@@ -127,10 +127,10 @@ func dependsOnPause(c *metav1.Command) bool {
 
 // admitBackup rejects a request for a backup that the leader would not write.
 func (g *Guard) admitBackup(ctx context.Context) error {
-	if g.CheckBackups() != nil {
+	if g.state.Load().checkWrites(false) != nil {
 		g.Recheck(ctx)
 	}
-	if err := g.CheckBackups(); err != nil {
+	if err := g.state.Load().checkWrites(false); err != nil {
 		return meta.Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_BACKUP,
 			"%s: see `pontoon status`, or save the backup to a file", err)
 	}

@@ -84,8 +84,16 @@ func (s *state) checkWrites(withReplica bool) error {
 	return nil
 }
 
-// CheckBackups returns an error while BackupJob waits for another copy or for ownership.
-func (g *Guard) CheckBackups() error { return g.state.Load().checkWrites(false) }
+// CheckBackups returns an error if another copy writes the backups, or if a restore would select those of another copy.
+func (g *Guard) CheckBackups() error {
+	s := g.state.Load()
+	for _, f := range s.findings.all {
+		if f.archived.Incarnation > s.self.Incarnation {
+			return errors.New("the latest backups belong to another copy of this cluster")
+		}
+	}
+	return s.checkWrites(false)
+}
 
 // IsGuest reports whether the cluster must not write audit files, because it was recovered and may be a drill. That is assumed
 // until the first comparison, because the node may not have applied the recovery yet.
