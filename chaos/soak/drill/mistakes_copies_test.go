@@ -79,10 +79,6 @@ func (r *pairRun) copyToStaging() {
 		if _, err := r.command(n, claim); err == nil {
 			r.waitReported("has taken")
 			r.restartProduction(0)
-			r.allowRemedy("replace the replica", `configure an empty replica`, "", func() {
-				r.replaceReplica()
-				r.active.restart()
-			})
 			return
 		}
 	}
