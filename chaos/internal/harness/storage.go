@@ -187,12 +187,13 @@ const (
 	AuditPrefix   = "pontoon-audit/"
 	markerPrefix  = "pontoon-marker/"
 	probePrefix   = "pontoon-probe/"
+	headPrefix    = "pontoon-head/"
 )
 
 // IsLayerKey reports whether a key can hold a layer.
 func IsLayerKey(key string) bool {
 	dir, _, _ := strings.Cut(key, "/")
-	return !slices.Contains([]string{objectsPrefix, backupPrefix, AuditPrefix, markerPrefix, probePrefix}, dir+"/")
+	return !slices.Contains([]string{objectsPrefix, backupPrefix, AuditPrefix, markerPrefix, probePrefix, headPrefix}, dir+"/")
 }
 
 // Inventory is a Store whose content a test can examine.
