@@ -42,7 +42,7 @@ func TestGCSClusterSwitchesFromTheS3DriverNodeByNode(t *testing.T) {
 	}})
 	first, images, garbage := d.Nodes[0], peerregistry.Images{}, peerregistry.Images{}
 	pushLayer(t, first, garbage, "garbage", 1000)
-	garbageKeys := slices.DeleteFunc(g.Names(), func(name string) bool { return strings.HasPrefix(name, "_objects/") })
+	garbageKeys := slices.DeleteFunc(g.Names(), func(name string) bool { return !harness.IsLayerKey(name) })
 	pushLayer(t, first, images, "before", twoParts)
 	harness.Must(t, harness.NewClient(first.URL()).Check(ctx, http.StatusAccepted, http.MethodDelete, "/v2/team/app/manifests/"+garbage["team/app:garbage"]))
 	garbageLeft := func() (n int) {
