@@ -39,6 +39,8 @@ type Watch struct {
 	// needsLeader is true if the store responded to the last check, but the metadata was unavailable, as during an election.
 	needsLeader atomic.Bool
 	rollback    rollbackCheck
+	// switches counts how often the store's path has named another directory, and checkedSwitches is that count for lastResult.
+	switches, checkedSwitches atomic.Uint64
 
 	// mu is held during a check and guards the fields below.
 	mu sync.Mutex
@@ -250,11 +252,19 @@ func (w *Watch) Admit(ctx context.Context) error {
 		}
 	}
 	if known.problem == "" {
-		return nil
+		return w.checkNotSwitched()
 	}
 	return meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_STORE,
 		"this node's store does not hold the cluster's layers: %s Try another node, or run `pontoon status` on this node for details",
 		w.store.Load().Hint)
+}
+
+// checkNotSwitched returns an error if the store uses another directory than the checked one. That may be an empty mount point.
+func (w *Watch) checkNotSwitched() error {
+	if w.switches.Load() == w.checkedSwitches.Load() && w.Problem() == "" {
+		return nil
+	}
+	return meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_STORE, "the layer directory was replaced, and is being checked")
 }
 
 // waitForFirstCheck waits until the first check has ended. If that check only lacked a leader, it also waits briefly for the next.
@@ -294,6 +304,15 @@ func (w *Watch) Look(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	if err := w.check(ctx, ours, local); err != nil {
+		return err
+	}
+	w.checkedSwitches.Store(local.switches)
+	return nil
+}
+
+// check records the result for an observation of the marker.
+func (w *Watch) check(ctx context.Context, ours []string, local Sight) error {
 	layers, err := w.cluster.Layers(ctx)
 	if err != nil {
 		return fmt.Errorf("%w: %w", errReadLayers, err)
@@ -410,9 +429,14 @@ func (w *Watch) setResult(result checkResult) {
 // observe reads the marker and the sizes of keys from this node's store. An error means that the store does not respond.
 func (w *Watch) observe(ctx context.Context, keys []string) (Sight, error) {
 	store := w.store.Load()
-	sight := Sight{store: store.Place}
+	sight := Sight{store: store.Place, switches: w.switches.Load()}
 	if store.Follow != nil {
-		switch changed, missing, err := store.Follow(); {
+		changed, missing, err := store.Follow()
+		if changed && w.Problem() == "" {
+			w.switches.Add(1)
+		}
+		sight.switches = w.switches.Load()
+		switch {
 		case missing:
 			sight.missing = true
 			sight.sizes = allMissing(keys)

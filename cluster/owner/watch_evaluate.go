@@ -15,6 +15,8 @@ type Sight struct {
 	Silent bool
 	// missing is true if the store's directory or bucket does not exist.
 	missing bool
+	// switches is Watch.switches for the observed directory.
+	switches uint64
 	// store is the location of the store, for messages.
 	store string
 	// owner is the cluster that the marker names, or empty if there is no marker.

@@ -2,6 +2,7 @@ package owner
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"testing"
 	"testing/synctest"
@@ -41,4 +42,26 @@ func TestASlowFirstElectionFailsNoRequest(t *testing.T) {
 			t.Errorf("after the election: %v", err)
 		}
 	})
+}
+
+func TestAReplacedDirectoryAdmitsNothingUntilItIsChecked(t *testing.T) {
+	objects, replaced := newWeakStore(false, false), false
+	mustBootstrap(t, objects.open(newLocation("here")), "one")
+	store := Store{Objects: objects, Heard: func(error) {}, NoBucket: func(error) bool { return false }}
+	store.Follow = func() (changed, missing bool, err error) { return replaced, false, nil }
+	var w *Watch
+	w = NewWatch(store, Cluster{
+		Ours: func() ([]string, error) { return []string{"one"}, nil },
+		Layers: func(ctx context.Context) ([]Layer, error) {
+			if replaced && w.Admit(ctx) == nil {
+				t.Error("a push was admitted during the check")
+			}
+			return nil, nil
+		},
+	}, slog.New(slog.DiscardHandler))
+	for _, replaced = range []bool{false, true} {
+		if err := errors.Join(w.Look(t.Context()), w.Admit(t.Context())); err != nil {
+			t.Errorf("after the check: %v", err)
+		}
+	}
 }
