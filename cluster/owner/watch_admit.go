@@ -1,0 +1,78 @@
+package owner
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/pontoon-registry/pontoon/meta"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+// Ready is a readiness check. It does not block or contact the store; a different check covers an unresponsive store.
+func (w *Watch) Ready(context.Context) error {
+	if err := w.Right(); err != nil {
+		return err
+	}
+	select {
+	case <-w.firstDone:
+		if !w.needsLeader.Load() || w.lastResult.Load() != nil {
+			return w.Right()
+		}
+	default:
+	}
+	if ours, err := w.cluster.Ours(); err == nil && len(ours) == 0 {
+		return nil
+	}
+	return errors.New("checking that the store holds the cluster's layers")
+}
+
+// Admit returns nil if layers may be written to and read from the store. Its error is meant for clients and does not
+// reveal the store's location.
+func (w *Watch) Admit(ctx context.Context) error {
+	known := w.lastResult.Load()
+	if known == nil {
+		if err := w.waitForFirstCheck(ctx); err != nil {
+			return err
+		}
+		known = w.lastResult.Load()
+		if known == nil {
+			if err := w.store.Load().Refused(); err != nil {
+				return err
+			}
+			return errStoreUnchecked
+		}
+	}
+	if known.problem == "" {
+		return w.checkNotSwitched()
+	}
+	return meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_STORE,
+		"this node's store does not hold the cluster's layers: %s Try another node, or run `pontoon status` on this node for details",
+		w.store.Load().Hint)
+}
+
+// checkNotSwitched returns an error if the store uses another directory than the checked one. That may be an empty mount point.
+func (w *Watch) checkNotSwitched() error {
+	if w.switches.Load() == w.checkedSwitches.Load() && w.Problem() == "" {
+		return nil
+	}
+	return meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_STORE, "the layer directory was replaced, and is being checked")
+}
+
+// waitForFirstCheck waits until the first check has ended. If that check only lacked a leader, it also waits briefly for the next.
+func (w *Watch) waitForFirstCheck(ctx context.Context) error {
+	select {
+	case <-w.firstDone:
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+	if !w.needsLeader.Load() {
+		return nil
+	}
+	select {
+	case <-w.firstResult:
+	case <-time.After(2 * retryInterval):
+	case <-ctx.Done():
+	}
+	return nil
+}
