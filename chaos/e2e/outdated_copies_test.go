@@ -17,12 +17,26 @@ const withBackups = "backup: {enabled: true}\n"
 
 // clone copies the data directory of the running first node to a new host that cannot reach it. The clone does not run yet.
 func (d revertible) clone(extra string) revertible {
+	d.n.Proc.Pause()
+	defer d.n.Proc.Resume()
+	return d.copyDisk(extra)
+}
+
+// bootClone is like clone, and starts the clone before the original can archive more. A clone that is behind the backups may pause.
+func (d revertible) bootClone(extra string) revertible {
+	d.n.Proc.Pause()
+	defer d.n.Proc.Resume()
+	booted := d.copyDisk(extra)
+	booted.start()
+	booted.n.MustCLI("cluster", "resume", "--dry-run") // It compares the stores.
+	return booted
+}
+
+func (d revertible) copyDisk(extra string) revertible {
 	site := d.Sibling("clone", extra)
 	site.SecretFile = filepath.Join(site.DataDir, "secret")
 	harness.ReplaceFile(d.T, site.SecretFile, harness.DigestOf([]byte("clone"))+"\n")
 	site.Readdress()
-	d.n.Proc.Pause()
-	defer d.n.Proc.Resume()
 	harness.Must(d.T, harness.RunCommand("cp", "-aT", filepath.Join(d.DataDir, d.n.Name), filepath.Join(site.DataDir, "clone")))
 	return revertible{site, site.Nodes[0], d.store}
 }
@@ -51,8 +65,7 @@ func TestAnIdleCloneDoesNoHarm(t *testing.T) {
 	second := harness.NewDirectory(t)
 	d := newRevertible(t, 1, harness.ReplicaYAML(second))
 	d.waitReplicated()
-	clone := d.clone(harness.ReplicaYAML(second))
-	clone.start()
+	clone := d.bootClone(harness.ReplicaYAML(second))
 	// The clone writes backups until the two have noticed each other.
 	clone.n.WaitForOutput("belong to another copy", "status")
 	clone.stop()
@@ -71,8 +84,7 @@ func TestACloneWithPushesIsASecondHistory(t *testing.T) {
 	t.Parallel()
 	const fastGC = "gc: {unsafeshort: true, grace: 1s, delay: 1s, orphans: 1s}\ntrash: {keep: 0}\nbackup: {enabled: false}\n"
 	d := newRevertible(t, 1, fastGC)
-	clone := d.clone(fastGC)
-	clone.start()
+	clone := d.bootClone(fastGC)
 	clone.n.MustCLI("repo", "delete", "app", "--yes")
 	d.n.WaitForOutput("Keeping the other loses no change so far", "status")
 	d.stop()
