@@ -13,6 +13,8 @@ import (
 const (
 	// copyTime is how long a copy runs beside production. That is enough to find each other, and to collect garbage.
 	copyTime = 12 * time.Second
+	// archiveTime is how long a new leader needs to write to the stores.
+	archiveTime = 4 * time.Second
 	// holdTime is how long production deletes nothing after a copy has stopped.
 	holdTime = 30 * time.Second
 	// outageTime is longer than the silence after which a replica counts as abandoned.
@@ -43,9 +45,17 @@ func (r *pairRun) rehearseRecovery() {
 // bootClone boots a clone of all nodes for a short time. In the severe form, the clone receives a push.
 func (r *pairRun) bootClone() {
 	s := r.newCopy("clone", len(r.active.nodes))
-	s.cloneDisks(r.capture())
+	image := r.capture()
+	if !r.chooseSevere() {
+		// This simulates an idle registry. The frequent garbage collection would advance the backups, and the clone would pause at once.
+		r.active.eachProcess((*harness.Process).Pause)
+	}
+	s.cloneDisks(image)
 	r.startCopy(s)
-	if r.chooseSevere() && r.pushToCopy(s) {
+	if !r.isSevere {
+		harness.Sleep(r.t.Context(), archiveTime)
+		r.active.eachProcess((*harness.Process).Resume)
+	} else if r.pushToCopy(s) {
 		r.waitReported("two histories")
 	}
 	r.pushToProduction(2 * r.rng.IntN(2)) // Without pushes, the clone cannot know that it is not production.
