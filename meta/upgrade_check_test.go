@@ -84,12 +84,12 @@ func TestTheUpgradeCheckNamesImagesUnderStricterPolicies(t *testing.T) {
 	}{
 		"clean":                     {},
 		"own VEX":                   {documents: vexIn("{}"), found: suppressed},
-		"VEX of another repository": {want: "a/b:v1", documents: vexIn("other"), found: suppressed},
-		"truncated report":          {want: "a/b:v1", omitted: true},
+		"VEX of another repository": {want: "a/b:prod", documents: vexIn("other"), found: suppressed},
+		"truncated report":          {want: "a/b:prod", omitted: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			l := newTimeline(t)
-			l.do(`raise_version {version: 9}`, l.push("ann", "v1", "{}"), `set_scanners {scanners {name: "s"}}`,
+			l.do(`raise_version {version: 9}`, l.push("ann", "prod", "{}"), l.push("ann", "unselected", "{}"), `set_scanners {scanners {name: "s"}}`,
 				`set_verdict_policy {policy {`+cleanProd+`}}`)
 			v := l.View()
 			report := &metav1.Report{Scanner: "s", Outcome: metav1.ScanOutcome_SCAN_OUTCOME_DONE, Documents: c.documents}
