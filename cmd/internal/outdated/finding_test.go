@@ -132,6 +132,12 @@ func TestBackupsOfALaterIncarnationAreReported(t *testing.T) {
 	}
 }
 
+func TestANewLocationIsCompared(t *testing.T) {
+	if !new(Guard).isComparisonDue(&state{findings: &findings{}}, Location{Name: "added"}) {
+		t.Error("no comparison is due")
+	}
+}
+
 func TestFailoverCauseIsThatOfTheReplica(t *testing.T) {
 	if succession.FailedOver != replica.FailoverCause {
 		t.Errorf("got %q, expected %q", succession.FailedOver, replica.FailoverCause)

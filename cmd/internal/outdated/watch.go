@@ -66,7 +66,7 @@ func (g *Guard) compareAtStart(ctx context.Context) bool {
 
 func (g *Guard) isComparisonDue(s *state, l Location) bool {
 	f := s.findings.of(l)
-	age := time.Since(f.tried) + pollInterval/2
+	age := time.Since(f.tried.Add(-pollInterval / 2)) // Adding to the age of a zero time would overflow.
 	switch {
 	case s.cause.IsTakeover():
 		return false
