@@ -35,6 +35,8 @@ type Problem struct {
 	Message string
 	// Advice says what to do. It is empty unless the error was passed to Advise.
 	Advice string
+	// ID and Resource are empty unless the error was passed to Identify.
+	ID, Resource string
 }
 
 // Registry holds the jobs that run on a node. Its zero value is ready to use, and a nil Registry records nothing.
@@ -259,6 +261,9 @@ func (s *Status) add(partName string, err error) {
 	var advised *advisedError
 	if errors.As(err, &advised) {
 		p.Advice = advised.advice
+	}
+	if identified, ok := errors.AsType[*identifiedError](err); ok {
+		p.ID, p.Resource = identified.id, identified.resource
 	}
 	if !slices.Contains(s.Problems, p) {
 		s.Problems = append(s.Problems, p)

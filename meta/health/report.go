@@ -84,3 +84,19 @@ type advisedError struct {
 }
 
 func (e *advisedError) Unwrap() error { return e.error }
+
+// Identify adds the stable ID of a problem and the resource that has failed to err. If either is empty, the job's default applies.
+// It does not change the error's text. It returns nil if err is nil.
+func Identify(err error, id, resource string) error {
+	if err == nil {
+		return nil
+	}
+	return &identifiedError{error: err, id: id, resource: resource}
+}
+
+type identifiedError struct {
+	error
+	id, resource string
+}
+
+func (e *identifiedError) Unwrap() error { return e.error }

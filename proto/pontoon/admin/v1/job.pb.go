@@ -126,7 +126,16 @@ type JobProblem struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Message string                 `protobuf:"bytes,1,opt,name=message,proto3" json:"message,omitempty"`
 	// What the operator should do.
-	Advice        string `protobuf:"bytes,2,opt,name=advice,proto3" json:"advice,omitempty"`
+	Advice string `protobuf:"bytes,2,opt,name=advice,proto3" json:"advice,omitempty"`
+	// The kind of problem, such as store-missing. Unlike the message, it is stable. A problem of no specific kind has the name of
+	// its job. Empty if the node runs an earlier release.
+	Id string `protobuf:"bytes,3,opt,name=id,proto3" json:"id,omitempty"`
+	// What has failed, such as cluster, store, replica, backups or region/NAME. Empty if that is unknown.
+	Resource string `protobuf:"bytes,4,opt,name=resource,proto3" json:"resource,omitempty"`
+	// The page of the manual that has the procedure, if there is one.
+	Procedure string `protobuf:"bytes,5,opt,name=procedure,proto3" json:"procedure,omitempty"`
+	// True if another listed problem of the same resource explains this one, and should be solved first.
+	Secondary     bool `protobuf:"varint,6,opt,name=secondary,proto3" json:"secondary,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -175,6 +184,34 @@ func (x *JobProblem) GetAdvice() string {
 	return ""
 }
 
+func (x *JobProblem) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *JobProblem) GetResource() string {
+	if x != nil {
+		return x.Resource
+	}
+	return ""
+}
+
+func (x *JobProblem) GetProcedure() string {
+	if x != nil {
+		return x.Procedure
+	}
+	return ""
+}
+
+func (x *JobProblem) GetSecondary() bool {
+	if x != nil {
+		return x.Secondary
+	}
+	return false
+}
+
 var File_pontoon_admin_v1_job_proto protoreflect.FileDescriptor
 
 const file_pontoon_admin_v1_job_proto_rawDesc = "" +
@@ -187,11 +224,15 @@ const file_pontoon_admin_v1_job_proto_rawDesc = "" +
 	"\flast_success\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\vlastSuccess\x12,\n" +
 	"\x03due\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\x03due\x128\n" +
 	"\bproblems\x18\x06 \x03(\v2\x1c.pontoon.admin.v1.JobProblemR\bproblems\x12 \n" +
-	"\vdescription\x18\a \x01(\tR\vdescription\">\n" +
+	"\vdescription\x18\a \x01(\tR\vdescription\"\xa6\x01\n" +
 	"\n" +
 	"JobProblem\x12\x18\n" +
 	"\amessage\x18\x01 \x01(\tR\amessage\x12\x16\n" +
-	"\x06advice\x18\x02 \x01(\tR\x06adviceBDZBgithub.com/pontoon-registry/pontoon/proto/pontoon/admin/v1;adminv1b\x06proto3"
+	"\x06advice\x18\x02 \x01(\tR\x06advice\x12\x0e\n" +
+	"\x02id\x18\x03 \x01(\tR\x02id\x12\x1a\n" +
+	"\bresource\x18\x04 \x01(\tR\bresource\x12\x1c\n" +
+	"\tprocedure\x18\x05 \x01(\tR\tprocedure\x12\x1c\n" +
+	"\tsecondary\x18\x06 \x01(\bR\tsecondaryBDZBgithub.com/pontoon-registry/pontoon/proto/pontoon/admin/v1;adminv1b\x06proto3"
 
 var (
 	file_pontoon_admin_v1_job_proto_rawDescOnce sync.Once

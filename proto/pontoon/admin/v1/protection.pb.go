@@ -190,7 +190,9 @@ type Loss struct {
 	// How the registry would be recovered, or why it could not be.
 	Detail string `protobuf:"bytes,5,opt,name=detail,proto3" json:"detail,omitempty"`
 	// What to do if the loss is not survivable.
-	Advice        string `protobuf:"bytes,6,opt,name=advice,proto3" json:"advice,omitempty"`
+	Advice string `protobuf:"bytes,6,opt,name=advice,proto3" json:"advice,omitempty"`
+	// True if the loss is not survivable only because a check has no current result.
+	NotChecked    bool `protobuf:"varint,7,opt,name=not_checked,json=notChecked,proto3" json:"not_checked,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -267,6 +269,13 @@ func (x *Loss) GetAdvice() string {
 	return ""
 }
 
+func (x *Loss) GetNotChecked() bool {
+	if x != nil {
+		return x.NotChecked
+	}
+	return false
+}
+
 var File_pontoon_admin_v1_protection_proto protoreflect.FileDescriptor
 
 const file_pontoon_admin_v1_protection_proto_rawDesc = "" +
@@ -283,7 +292,7 @@ const file_pontoon_admin_v1_protection_proto_rawDesc = "" +
 	"\x06losses\x18\x01 \x03(\v2\x16.pontoon.admin.v1.LossR\x06losses\x12\x1f\n" +
 	"\vlost_images\x18\x02 \x03(\tR\n" +
 	"lostImages\x12(\n" +
-	"\x10lost_image_count\x18\x03 \x01(\x03R\x0elostImageCount\"\xd6\x01\n" +
+	"\x10lost_image_count\x18\x03 \x01(\x03R\x0elostImageCount\"\xf7\x01\n" +
 	"\x04Loss\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x1e\n" +
 	"\n" +
@@ -292,7 +301,9 @@ const file_pontoon_admin_v1_protection_proto_rawDesc = "" +
 	"\aat_risk\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\x06atRisk\x126\n" +
 	"\bverified\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\bverified\x12\x16\n" +
 	"\x06detail\x18\x05 \x01(\tR\x06detail\x12\x16\n" +
-	"\x06advice\x18\x06 \x01(\tR\x06advice2\x80\x01\n" +
+	"\x06advice\x18\x06 \x01(\tR\x06advice\x12\x1f\n" +
+	"\vnot_checked\x18\a \x01(\bR\n" +
+	"notChecked2\x80\x01\n" +
 	"\x11ProtectionService\x12k\n" +
 	"\x10VerifyProtection\x12).pontoon.admin.v1.VerifyProtectionRequest\x1a*.pontoon.admin.v1.VerifyProtectionResponse0\x01BDZBgithub.com/pontoon-registry/pontoon/proto/pontoon/admin/v1;adminv1b\x06proto3"
 

@@ -480,7 +480,9 @@ type Check struct {
 	// The problem, with its duration or size. Empty if ok is true.
 	Detail string `protobuf:"bytes,3,opt,name=detail,proto3" json:"detail,omitempty"`
 	// True if the check did not return within its timeout.
-	TimedOut      bool `protobuf:"varint,4,opt,name=timed_out,json=timedOut,proto3" json:"timed_out,omitempty"`
+	TimedOut bool `protobuf:"varint,4,opt,name=timed_out,json=timedOut,proto3" json:"timed_out,omitempty"`
+	// The JobProblem.resource of the problem that explains this failed check. Empty if there is none.
+	Resource      string `protobuf:"bytes,5,opt,name=resource,proto3" json:"resource,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -541,6 +543,13 @@ func (x *Check) GetTimedOut() bool {
 		return x.TimedOut
 	}
 	return false
+}
+
+func (x *Check) GetResource() string {
+	if x != nil {
+		return x.Resource
+	}
+	return ""
 }
 
 type ClusterStatus struct {
@@ -787,7 +796,9 @@ type Member struct {
 	// Absent if the member is unreachable or runs an earlier release.
 	Disk *Disk `protobuf:"bytes,15,opt,name=disk,proto3" json:"disk,omitempty"`
 	// The member's cluster.region. Empty if it is not set, and until the cluster has command version 11.
-	Region        string `protobuf:"bytes,630,opt,name=region,proto3" json:"region,omitempty"`
+	Region string `protobuf:"bytes,630,opt,name=region,proto3" json:"region,omitempty"`
+	// Why the member could not accept a write although it responds. Such a voter does not add to the failure tolerance.
+	WriteProblem  string `protobuf:"bytes,16,opt,name=write_problem,json=writeProblem,proto3" json:"write_problem,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -934,6 +945,13 @@ func (x *Member) GetRegion() string {
 	return ""
 }
 
+func (x *Member) GetWriteProblem() string {
+	if x != nil {
+		return x.WriteProblem
+	}
+	return ""
+}
+
 // Disk describes the file system of a node's data directory.
 type Disk struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1049,12 +1067,13 @@ const file_pontoon_admin_v1_status_proto_rawDesc = "" +
 	"\x03due\x18\x0e \x03(\v2%.pontoon.admin.v1.NodeStatus.DueEntryR\x03due\x1a6\n" +
 	"\bDueEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\bR\x05value:\x028\x01\"`\n" +
+	"\x05value\x18\x02 \x01(\bR\x05value:\x028\x01\"|\n" +
 	"\x05Check\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02ok\x18\x02 \x01(\bR\x02ok\x12\x16\n" +
 	"\x06detail\x18\x03 \x01(\tR\x06detail\x12\x1b\n" +
-	"\ttimed_out\x18\x04 \x01(\bR\btimedOut\"\xca\x02\n" +
+	"\ttimed_out\x18\x04 \x01(\bR\btimedOut\x12\x1a\n" +
+	"\bresource\x18\x05 \x01(\tR\bresource\"\xca\x02\n" +
 	"\rClusterStatus\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x14\n" +
@@ -1073,7 +1092,7 @@ const file_pontoon_admin_v1_status_proto_rawDesc = "" +
 	"\x02at\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x02at\x12\x12\n" +
 	"\x04node\x18\x03 \x01(\tR\x04node\x12\x14\n" +
 	"\x05cause\x18\x04 \x01(\tR\x05cause\x123\n" +
-	"\asilence\x18\x05 \x01(\v2\x19.google.protobuf.DurationR\asilence\"\xf7\x03\n" +
+	"\asilence\x18\x05 \x01(\v2\x19.google.protobuf.DurationR\asilence\"\x9c\x04\n" +
 	"\x06Member\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x18\n" +
@@ -1093,7 +1112,8 @@ const file_pontoon_admin_v1_status_proto_rawDesc = "" +
 	"\flast_contact\x18\r \x01(\v2\x19.google.protobuf.DurationR\vlastContact\x12\x18\n" +
 	"\aproblem\x18\x0e \x01(\tR\aproblem\x12*\n" +
 	"\x04disk\x18\x0f \x01(\v2\x16.pontoon.admin.v1.DiskR\x04disk\x12\x17\n" +
-	"\x06region\x18\xf6\x04 \x01(\tR\x06region\"@\n" +
+	"\x06region\x18\xf6\x04 \x01(\tR\x06region\x12#\n" +
+	"\rwrite_problem\x18\x10 \x01(\tR\fwriteProblem\"@\n" +
 	"\x04Disk\x12\x12\n" +
 	"\x04size\x18\x01 \x01(\x03R\x04size\x12\x12\n" +
 	"\x04free\x18\x02 \x01(\x03R\x04free\x12\x10\n" +
