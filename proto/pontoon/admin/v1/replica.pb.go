@@ -229,9 +229,11 @@ func (x *PruneReplicaRequest) GetDryRun() bool {
 }
 
 type PruneReplicaResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Layers        int64                  `protobuf:"varint,1,opt,name=layers,proto3" json:"layers,omitempty"`
-	Bytes         int64                  `protobuf:"varint,2,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Layers int64                  `protobuf:"varint,1,opt,name=layers,proto3" json:"layers,omitempty"`
+	Bytes  int64                  `protobuf:"varint,2,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	// The problems that a listing of both stores has found.
+	Warnings      []string `protobuf:"bytes,3,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -280,6 +282,13 @@ func (x *PruneReplicaResponse) GetBytes() int64 {
 	return 0
 }
 
+func (x *PruneReplicaResponse) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
+}
+
 var File_pontoon_admin_v1_replica_proto protoreflect.FileDescriptor
 
 const file_pontoon_admin_v1_replica_proto_rawDesc = "" +
@@ -292,10 +301,11 @@ const file_pontoon_admin_v1_replica_proto_rawDesc = "" +
 	"\x13ClaimReplicaRequest\"\x16\n" +
 	"\x14ClaimReplicaResponse\".\n" +
 	"\x13PruneReplicaRequest\x12\x17\n" +
-	"\adry_run\x18\x01 \x01(\bR\x06dryRun\"D\n" +
+	"\adry_run\x18\x01 \x01(\bR\x06dryRun\"`\n" +
 	"\x14PruneReplicaResponse\x12\x16\n" +
 	"\x06layers\x18\x01 \x01(\x03R\x06layers\x12\x14\n" +
-	"\x05bytes\x18\x02 \x01(\x03R\x05bytes2\xad\x02\n" +
+	"\x05bytes\x18\x02 \x01(\x03R\x05bytes\x12\x1a\n" +
+	"\bwarnings\x18\x03 \x03(\tR\bwarnings2\xad\x02\n" +
 	"\x0eReplicaService\x12]\n" +
 	"\fCheckReplica\x12%.pontoon.admin.v1.CheckReplicaRequest\x1a&.pontoon.admin.v1.CheckReplicaResponse\x12]\n" +
 	"\fClaimReplica\x12%.pontoon.admin.v1.ClaimReplicaRequest\x1a&.pontoon.admin.v1.ClaimReplicaResponse\x12]\n" +

@@ -70,7 +70,9 @@ type GetStorageResponse struct {
 	Swapping bool         `protobuf:"varint,4,opt,name=swapping,proto3" json:"swapping,omitempty"`
 	Scrub    *ScrubStatus `protobuf:"bytes,10,opt,name=scrub,proto3" json:"scrub,omitempty"`
 	// The jobs of all reachable members that check, copy or back up stored data.
-	Jobs          []*JobHealth `protobuf:"bytes,20,rep,name=jobs,proto3" json:"jobs,omitempty"`
+	Jobs []*JobHealth `protobuf:"bytes,20,rep,name=jobs,proto3" json:"jobs,omitempty"`
+	// The layers that the responding node has checked so far, while it lists the stores before a copy is released.
+	ListedLayers  int64 `protobuf:"varint,21,opt,name=listed_layers,json=listedLayers,proto3" json:"listed_layers,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -145,6 +147,13 @@ func (x *GetStorageResponse) GetJobs() []*JobHealth {
 		return x.Jobs
 	}
 	return nil
+}
+
+func (x *GetStorageResponse) GetListedLayers() int64 {
+	if x != nil {
+		return x.ListedLayers
+	}
+	return 0
 }
 
 // ReplicaStatus is the state of the replica.
@@ -465,7 +474,7 @@ var File_pontoon_admin_v1_storage_proto protoreflect.FileDescriptor
 const file_pontoon_admin_v1_storage_proto_rawDesc = "" +
 	"\n" +
 	"\x1epontoon/admin/v1/storage.proto\x12\x10pontoon.admin.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1apontoon/admin/v1/job.proto\x1a\x1cpontoon/admin/v1/scrub.proto\"\x13\n" +
-	"\x11GetStorageRequest\"\x81\x02\n" +
+	"\x11GetStorageRequest\"\xa6\x02\n" +
 	"\x12GetStorageResponse\x12\x18\n" +
 	"\aprimary\x18\x01 \x01(\tR\aprimary\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x129\n" +
@@ -473,7 +482,8 @@ const file_pontoon_admin_v1_storage_proto_rawDesc = "" +
 	"\bswapping\x18\x04 \x01(\bR\bswapping\x123\n" +
 	"\x05scrub\x18\n" +
 	" \x01(\v2\x1d.pontoon.admin.v1.ScrubStatusR\x05scrub\x12/\n" +
-	"\x04jobs\x18\x14 \x03(\v2\x1b.pontoon.admin.v1.JobHealthR\x04jobs\"\x8a\x02\n" +
+	"\x04jobs\x18\x14 \x03(\v2\x1b.pontoon.admin.v1.JobHealthR\x04jobs\x12#\n" +
+	"\rlisted_layers\x18\x15 \x01(\x03R\flistedLayers\"\x8a\x02\n" +
 	"\rReplicaStatus\x12\x1a\n" +
 	"\blocation\x18\x01 \x01(\tR\blocation\x12?\n" +
 	"\rcomplete_time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\fcompleteTime\x12%\n" +

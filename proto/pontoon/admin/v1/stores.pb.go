@@ -143,7 +143,9 @@ type OldStore struct {
 	// One sentence for each reason why nodes cannot read the store, or why verification or migration is stalled.
 	Problems []string `protobuf:"bytes,13,rep,name=problems,proto3" json:"problems,omitempty"`
 	// The first 100 lost layers.
-	Faults        []*LostLayer `protobuf:"bytes,14,rep,name=faults,proto3" json:"faults,omitempty"`
+	Faults []*LostLayer `protobuf:"bytes,14,rep,name=faults,proto3" json:"faults,omitempty"`
+	// Why the store must be kept although no layer is served from it, according to a listing of the cluster's own stores.
+	KeepReason    string `protobuf:"bytes,15,opt,name=keep_reason,json=keepReason,proto3" json:"keep_reason,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -274,6 +276,13 @@ func (x *OldStore) GetFaults() []*LostLayer {
 		return x.Faults
 	}
 	return nil
+}
+
+func (x *OldStore) GetKeepReason() string {
+	if x != nil {
+		return x.KeepReason
+	}
+	return ""
 }
 
 type LayerCount struct {
@@ -496,7 +505,7 @@ const file_pontoon_admin_v1_stores_proto_rawDesc = "" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05brief\x18\x02 \x01(\bR\x05brief\"K\n" +
 	"\x15ListOldStoresResponse\x122\n" +
-	"\x06stores\x18\x01 \x03(\v2\x1a.pontoon.admin.v1.OldStoreR\x06stores\"\xc6\x04\n" +
+	"\x06stores\x18\x01 \x03(\v2\x1a.pontoon.admin.v1.OldStoreR\x06stores\"\xe7\x04\n" +
 	"\bOldStore\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06places\x18\x02 \x03(\tR\x06places\x124\n" +
@@ -514,7 +523,9 @@ const file_pontoon_admin_v1_stores_proto_rawDesc = "" +
 	"\x04gone\x18\v \x01(\bR\x04gone\x12(\n" +
 	"\x10needed_by_backup\x18\f \x01(\tR\x0eneededByBackup\x12\x1a\n" +
 	"\bproblems\x18\r \x03(\tR\bproblems\x123\n" +
-	"\x06faults\x18\x0e \x03(\v2\x1b.pontoon.admin.v1.LostLayerR\x06faults\":\n" +
+	"\x06faults\x18\x0e \x03(\v2\x1b.pontoon.admin.v1.LostLayerR\x06faults\x12\x1f\n" +
+	"\vkeep_reason\x18\x0f \x01(\tR\n" +
+	"keepReason\":\n" +
 	"\n" +
 	"LayerCount\x12\x16\n" +
 	"\x06layers\x18\x01 \x01(\x03R\x06layers\x12\x14\n" +
