@@ -160,6 +160,19 @@ func (t *change) dropScrubFinding(d Digest) {
 	}
 }
 
+func (r *rows) hasReadError(d Digest) bool {
+	return lookup[metav1.ScrubFinding](r, digestKey(nil, rangeScrubFinding, d)).GetFault() == metav1.ScrubFault_SCRUB_FAULT_ERROR
+}
+
+// Unreadable reports whether a layer has a recorded read error, and the next upload of its content replaces it.
+func (v *View) Unreadable(d Digest) bool {
+	if !v.hasReadError(d) {
+		return false
+	}
+	system, err := v.System()
+	return err == nil && system.GetVersion() >= versionOfScaling
+}
+
 // Scrub returns the state of the scrub, or nil if an upgraded cluster has never started it.
 func (v *View) Scrub() (*metav1.Scrub, error) { return v.scrub(), v.err }
 
