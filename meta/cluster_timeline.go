@@ -37,6 +37,12 @@ func (v *View) Timelines() (*metav1.Clock, []*metav1.Timeline, error) {
 	return v.clock, row.GetTimelines(), v.err
 }
 
+// precedesTimeline reports whether an index is before the current timeline, so that a copy of the cluster may have continued from it.
+func (r *rows) precedesTimeline(index uint64) bool {
+	all := lookup[metav1.Timelines](r, timelinesKey()).GetTimelines()
+	return len(all) > 0 && index <= all[len(all)-1].GetAfter()
+}
+
 // recordEntry adds an entry to the clock after its commands were applied, and starts a timeline if it is the first of its term
 // (META-25). changed is the highest change.changed of the commands.
 func (b *applyBatch) recordEntry(e LogEntry, before *metav1.Clock, changed uint64) error {
@@ -49,7 +55,9 @@ func (b *applyBatch) recordEntry(e LogEntry, before *metav1.Clock, changed uint6
 	}
 	t.put(prefixKey(nil, rangeClock), b.clock)
 
-	next := &metav1.Timeline{After: before.GetIndex(), WallTime: b.clock.GetWallTime()}
+	next := &metav1.Timeline{
+		After: before.GetIndex(), AfterWallTime: before.GetWallTime(), ChangedIndex: before.GetChangedIndex(), WallTime: b.clock.GetWallTime(),
+	}
 	var row metav1.Timelines
 	switch {
 	case before.GetIndex() == 0: // The cluster was just created, upgraded or restored.

@@ -114,7 +114,8 @@ func (s *Solo) Propose(ctx context.Context, c *metav1.Command) (*metav1.Result, 
 		return nil, invalid(metav1.Noun_NOUN_UNSPECIFIED, "command: %s", err)
 	}
 	s.index++
-	results, err := s.state.Apply([]LogEntry{{Index: s.index, Term: 1, Data: data}})
+	_, term := s.state.Applied()
+	results, err := s.state.Apply([]LogEntry{{Index: s.index, Term: max(term, 1), Data: data}})
 	if err != nil {
 		return nil, err
 	}

@@ -69,6 +69,22 @@ func (t *txn) sealBatch(c *metav1.SealBatch) (*metav1.Result, error) {
 	return nil, nil
 }
 
+// keepIfInherited turns the object of an expired upload into a leftover if the upload was last written in an earlier timeline.
+// This cluster may be a clone, whose original has committed that object as a layer. Several pieces are joined under a new key.
+func (t *contents) keepIfInherited(u *metav1.Upload) {
+	key := u.GetMultipartKey()
+	if key == "" && len(u.GetPieces()) == 1 {
+		key = u.GetPieces()[0].GetKey()
+	}
+	if key == "" || !t.precedesTimeline(u.GetRevision()) {
+		return
+	}
+	if row := t.object(u.GetStore(), key); row.GetCondemned() != nil {
+		row.GetCondemned().LeftoverSince = t.index
+		t.put(objectKey(nil, u.GetStore(), key), row)
+	}
+}
+
 // OrphanRelease returns the log index of a command that allows deleting a key without a row: the seal of its attempt, or an
 // operator's release of the leftovers that does not precede since. It returns 0 for a leftover, which must be kept (GC-11).
 // since and now are wall times in nanoseconds.

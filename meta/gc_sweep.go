@@ -18,6 +18,8 @@ type Stay struct {
 	Backup string
 	// Until is the cluster time at which the deletion delay ends, or 0 if it has ended.
 	Until int64
+	// Leftover is true if another copy of the cluster may need the key, and no operator has released it (GC-11).
+	Leftover bool
 }
 
 // IsDue reports whether the key may be deleted.
@@ -28,11 +30,14 @@ type deletionCheck struct {
 	oldest *BackupItem
 	index  uint64
 	clock  int64
+	// released is the index of the last release of leftovers.
+	released uint64
 }
 
 func (r *rows) newDeletionCheck(clock int64) (s deletionCheck) {
 	s.oldest, s.index = r.oldestRestorable()
 	s.clock = clock
+	s.released = r.collection().GetLeftoversReleased().GetIndex()
 	return s
 }
 
@@ -43,6 +48,7 @@ func (s deletionCheck) stay(c *metav1.Condemned) (out Stay) {
 	if s.clock < c.GetNotBefore() {
 		out.Until = c.GetNotBefore()
 	}
+	out.Leftover = c.GetLeftoverSince() > s.released
 	return out
 }
 
@@ -96,6 +102,8 @@ func checkDeletable(key string, row *metav1.Object, deletions deletionCheck) err
 	case deletions.stay(c).Backup != "":
 		reason = fmt.Sprintf("was marked for deletion at index %d, and backup %s can restore index %d",
 			c.GetIndex(), deletions.oldest.ID, deletions.index)
+	case deletions.stay(c).Leftover:
+		reason = "is a leftover that was not released"
 	case deletions.stay(c).Until != 0:
 		reason = fmt.Sprintf("is kept for %d s more", (c.GetNotBefore()-deletions.clock+second-1)/second)
 	default:

@@ -162,6 +162,7 @@ func (t uploads) expireUploads(c *metav1.ExpireUploads) (*metav1.Result, error) 
 		n++
 		if u.GetOutcome() == metav1.UploadOutcome_UPLOAD_OUTCOME_UNSPECIFIED {
 			t.endUpload(id, u, metav1.UploadOutcome_UPLOAD_OUTCOME_EXPIRED, uploadEnd{})
+			t.tx.keepIfInherited(u)
 			continue
 		}
 		t.tx.del(nameKey(nil, rangeUpload, id))

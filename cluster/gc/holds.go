@@ -196,6 +196,7 @@ func (hc *holdCounter) countCondemned(ctx context.Context) error {
 				hc.add(HeldEpoch, row.GetSize(), 0)
 			case row.Stay.Backup != "":
 				hc.add(HeldBackup, row.GetSize(), 0)
+			case row.Stay.Leftover: // countLeftovers has it.
 			case !row.Stay.IsDue():
 				hc.add(HeldDelay, row.GetSize(), time.Duration(row.Stay.Until-page.clock))
 			}

@@ -1,9 +1,12 @@
 package gc
 
 import (
+	"errors"
 	"slices"
 	"testing"
 	"time"
+
+	"google.golang.org/protobuf/proto"
 
 	"github.com/pontoon-registry/pontoon/meta"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
@@ -82,5 +85,42 @@ func TestAnAttemptThatWasNotSealedBeforeAForkIsKept(t *testing.T) {
 		w.propose(&metav1.Command{Kind: &metav1.Command_SealBatch{SealBatch: seal}})
 		w.collectForDays(w.config())
 		expectKeys(t, w, keys[0], keys[2])
+	})
+}
+
+// startTimeline continues the state in another term, as a booted clone does.
+func (w *fixture) startTimeline() {
+	entry, err := proto.Marshal(&metav1.Entry{Format: 1, WallTime: time.Now().UnixNano()})
+	_, applyErr := w.solo.State().Apply([]meta.LogEntry{{Index: w.index() + 1, Term: 2, Data: entry}})
+	if err := errors.Join(err, applyErr, w.solo.Close()); err != nil {
+		w.t.Fatal(err)
+	}
+	if w.solo, err = meta.NewSolo(w.state, func() int64 { return time.Now().UnixNano() }); err != nil {
+		w.t.Fatal(err)
+	}
+	w.t.Cleanup(func() { _ = w.solo.Close() })
+}
+
+// GC-11
+func TestACloneKeepsTheUploadsThatWereOpenAtTheSnapshot(t *testing.T) {
+	inBubble(t, func(t *testing.T, w *fixture) {
+		pushElsewhere := func(data string) (key string) {
+			u := w.open("app")
+			w.write(u, []byte(data))
+			w.save(u)
+			w.seal(u.name)
+			return w.commit(u, []byte(data)).GetKey()
+		}
+		inherited := []string{pushElsewhere("piece"), pushElsewhere("more than two parts")}
+		w.startTimeline()
+		pushElsewhere("own")
+		w.releaseLeftovers() // It precedes the expiry.
+		if count := w.collectForDays(w.config()).GetCount(); count.GetLeftoverKeys() != 2 {
+			t.Errorf("got %v, expected two leftovers", count)
+		}
+		expectKeys(t, w, inherited...)
+		w.releaseLeftovers()
+		w.cycle(w.config())
+		expectKeys(t, w)
 	})
 }

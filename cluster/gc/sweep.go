@@ -135,6 +135,10 @@ func (s *sweeper) sweepPage(ctx context.Context, rows []meta.CondemnedKey, forei
 			s.kept.ForEpoch++
 		case row.Stay.Backup != "":
 			s.kept.ForBackup++
+		case row.Stay.Leftover:
+			s.count.LeftoverKeys++
+			s.count.LeftoverBytes += row.GetSize()
+			continue
 		case !row.Stay.IsDue():
 			s.kept.ForDelay++
 		default:

@@ -1635,13 +1635,17 @@ func (x *Timelines) GetTimelines() []*Timeline {
 	return nil
 }
 
-// Timeline is the part of the log that one leader wrote in one term. Its two fields identify it among all copies of the cluster.
+// Timeline is the part of the log that one leader wrote in one term. Its fields identify it among all copies of the cluster.
 type Timeline struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The last entry with commands before the timeline.
 	After uint64 `protobuf:"varint,1,opt,name=after,proto3" json:"after,omitempty"`
 	// The wall time of its first entry.
-	WallTime      int64 `protobuf:"varint,2,opt,name=wall_time,json=wallTime,proto3" json:"wall_time,omitempty"`
+	WallTime int64 `protobuf:"varint,2,opt,name=wall_time,json=wallTime,proto3" json:"wall_time,omitempty"`
+	// The wall time of the entry at after.
+	AfterWallTime int64 `protobuf:"varint,3,opt,name=after_wall_time,json=afterWallTime,proto3" json:"after_wall_time,omitempty"`
+	// The last client change before the timeline.
+	ChangedIndex  uint64 `protobuf:"varint,4,opt,name=changed_index,json=changedIndex,proto3" json:"changed_index,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1686,6 +1690,20 @@ func (x *Timeline) GetAfter() uint64 {
 func (x *Timeline) GetWallTime() int64 {
 	if x != nil {
 		return x.WallTime
+	}
+	return 0
+}
+
+func (x *Timeline) GetAfterWallTime() int64 {
+	if x != nil {
+		return x.AfterWallTime
+	}
+	return 0
+}
+
+func (x *Timeline) GetChangedIndex() uint64 {
+	if x != nil {
+		return x.ChangedIndex
 	}
 	return 0
 }
@@ -2830,7 +2848,9 @@ type Condemned struct {
 	NotBefore int64 `protobuf:"varint,2,opt,name=not_before,json=notBefore,proto3" json:"not_before,omitempty"`
 	Size      int64 `protobuf:"varint,3,opt,name=size,proto3" json:"size,omitempty"`
 	// Open multipart uploads for the key, which must be aborted.
-	MultipartIds  []string `protobuf:"bytes,4,rep,name=multipart_ids,json=multipartIds,proto3" json:"multipart_ids,omitempty"`
+	MultipartIds []string `protobuf:"bytes,4,rep,name=multipart_ids,json=multipartIds,proto3" json:"multipart_ids,omitempty"`
+	// If not 0, the key is a leftover since this log index, and only a later release allows its deletion (GC-11). Since version 12.
+	LeftoverSince uint64 `protobuf:"varint,5,opt,name=leftover_since,json=leftoverSince,proto3" json:"leftover_since,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2891,6 +2911,13 @@ func (x *Condemned) GetMultipartIds() []string {
 		return x.MultipartIds
 	}
 	return nil
+}
+
+func (x *Condemned) GetLeftoverSince() uint64 {
+	if x != nil {
+		return x.LeftoverSince
+	}
+	return 0
 }
 
 // Referrer is a manifest's entry in the referrers list.
@@ -5417,10 +5444,12 @@ const file_pontoon_meta_v1_state_proto_rawDesc = "" +
 	"\rchanged_index\x18\x05 \x01(\x04R\fchangedIndex\x12*\n" +
 	"\x11changed_wall_time\x18\x06 \x01(\x03R\x0fchangedWallTime\"D\n" +
 	"\tTimelines\x127\n" +
-	"\ttimelines\x18\x01 \x03(\v2\x19.pontoon.meta.v1.TimelineR\ttimelines\"=\n" +
+	"\ttimelines\x18\x01 \x03(\v2\x19.pontoon.meta.v1.TimelineR\ttimelines\"\x8a\x01\n" +
 	"\bTimeline\x12\x14\n" +
 	"\x05after\x18\x01 \x01(\x04R\x05after\x12\x1b\n" +
-	"\twall_time\x18\x02 \x01(\x03R\bwallTime\"\xfb\x02\n" +
+	"\twall_time\x18\x02 \x01(\x03R\bwallTime\x12&\n" +
+	"\x0fafter_wall_time\x18\x03 \x01(\x03R\rafterWallTime\x12#\n" +
+	"\rchanged_index\x18\x04 \x01(\x04R\fchangedIndex\"\xfb\x02\n" +
 	"\n" +
 	"Repository\x120\n" +
 	"\acreated\x18\x01 \x01(\v2\x16.pontoon.meta.v1.StampR\acreated\x123\n" +
@@ -5515,13 +5544,14 @@ const file_pontoon_meta_v1_state_proto_rawDesc = "" +
 	"\tUploading\x12\x16\n" +
 	"\x06upload\x18\x01 \x01(\tR\x06upload\"\x1e\n" +
 	"\x04Live\x12\x16\n" +
-	"\x06digest\x18\x01 \x01(\fR\x06digest\"y\n" +
+	"\x06digest\x18\x01 \x01(\fR\x06digest\"\xa0\x01\n" +
 	"\tCondemned\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12\x1d\n" +
 	"\n" +
 	"not_before\x18\x02 \x01(\x03R\tnotBefore\x12\x12\n" +
 	"\x04size\x18\x03 \x01(\x03R\x04size\x12#\n" +
-	"\rmultipart_ids\x18\x04 \x03(\tR\fmultipartIds\"\x92\x01\n" +
+	"\rmultipart_ids\x18\x04 \x03(\tR\fmultipartIds\x12%\n" +
+	"\x0eleftover_since\x18\x05 \x01(\x04R\rleftoverSince\"\x92\x01\n" +
 	"\bReferrer\x12\x1d\n" +
 	"\n" +
 	"media_type\x18\x01 \x01(\tR\tmediaType\x12\x12\n" +
