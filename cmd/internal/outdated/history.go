@@ -47,7 +47,8 @@ func (g *Guard) readHistory(ctx context.Context, read meta.Read) (own ownHistory
 		own.Last = succession.Moment{Index: cmp.Or(clock.GetIndex(), v.Index()), Time: clock.GetWallTime()}
 		own.Changed = succession.Moment{Index: clock.GetChangedIndex(), Time: clock.GetChangedWallTime()}
 		for _, t := range timelines {
-			own.Timelines = append(own.Timelines, succession.Moment{Index: t.GetAfter(), Time: t.GetWallTime()})
+			start := succession.Moment{Index: t.GetAfter(), Time: t.GetWallTime()}
+			own.Timelines = append(own.Timelines, succession.Timeline{Moment: start, Previous: t.GetAfterWallTime(), Changed: t.GetChangedIndex()})
 		}
 		own.system, err = v.System()
 		return err

@@ -128,7 +128,7 @@ func (c Cluster) describeRecovery(owner Owner) (problem, advice string) {
 		jobs        = "replication, webhooks, scans and retention are paused"
 	)
 	take := "`pontoon gc take-ownership --from " + c.ID + "`"
-	problem = "the cluster was recovered, and backs up and deletes nothing"
+	problem = "the cluster was recovered, and deletes nothing"
 	if c.Paused || !c.Recorded {
 		problem += "; " + jobs
 	}

@@ -78,7 +78,7 @@ const (
 
 // Permission is what a cluster may do with one store. Layers have unique names, and may be written unless the cluster is paused.
 type Permission struct {
-	// Write allows writing backups, and updating a replica.
+	// Write allows writing backups under the cluster's ID, and updating a replica.
 	Write  bool
 	Delete Deletion
 	// Reason explains a restriction. It is empty if the ownership marker explains it.

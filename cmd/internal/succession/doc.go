@@ -18,8 +18,7 @@
 //
 // # Non-guarantees
 //
-//   - The copy that continued the common log first counts as the original. That can be a clone of a stopped cluster, or
-//     disks that were abandoned long ago.
+//   - The copy that continued the common log first counts as the original. That can be a clone of a stopped cluster.
 //   - If both copies have restarted since they diverged, their wall clocks decide which continued first. An error exchanges a
 //     pause for a report of two histories, or the reverse. Nothing is deleted in either case.
 //   - The model has no earlier releases, no failed requests, and no delay between reading a store and acting.

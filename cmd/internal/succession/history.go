@@ -1,6 +1,8 @@
 package succession
 
-import "slices"
+import (
+	"slices"
+)
 
 // Moment is a log index with a wall time in Unix nanoseconds. The time is 0 if it is unknown.
 type Moment struct {
@@ -8,10 +10,19 @@ type Moment struct {
 	Time  int64  `json:"time"`
 }
 
+// Timeline describes the start of a leader's term.
+type Timeline struct {
+	// Moment has the index after which the timeline began, and the time of its first entry.
+	Moment
+	// Previous is the time of the entry at that index, and Changed is the last client change up to it.
+	Previous int64  `json:"previous,omitempty"`
+	Changed  uint64 `json:"changed,omitempty"`
+}
+
 // History summarizes the log of one copy of a cluster (META-25). It is stored as JSON, so fields may only be added.
 type History struct {
-	// Timelines has the index after which each timeline began, and the time of its first entry. The oldest is first.
-	Timelines []Moment `json:"timelines,omitempty"`
+	// Timelines has the oldest first.
+	Timelines []Timeline `json:"timelines,omitempty"`
 	// Last is the last entry, and Changed is the last client change.
 	Last    Moment `json:"last"`
 	Changed Moment `json:"changed"`
@@ -72,11 +83,11 @@ func Compare(ours, theirs History) (b Branch, diverged bool) {
 
 // SharesTimeline reports whether Compare can find the exact point at which two histories diverged.
 func (h History) SharesTimeline(other History) bool {
-	return slices.ContainsFunc(h.Timelines, func(timeline Moment) bool { return slices.Contains(other.Timelines, timeline) })
+	return slices.ContainsFunc(h.Timelines, func(timeline Timeline) bool { return slices.Contains(other.Timelines, timeline) })
 }
 
 // compareEnds compares two histories by the ends of their last common timeline.
-func compareEnds(ours, theirs History, ourEnd, theirEnd Moment) (b Branch, diverged bool) {
+func compareEnds(ours, theirs History, ourEnd, theirEnd Timeline) (b Branch, diverged bool) {
 	fork := min(ourEnd.Index, theirEnd.Index)
 	if theirs.Changed.Index > fork {
 		b.Theirs = theirs.Changed
@@ -84,17 +95,25 @@ func compareEnds(ours, theirs History, ourEnd, theirEnd Moment) (b Branch, diver
 	if ours.Changed.Index > fork {
 		b.Ours = ours.Changed
 	}
-	b.Earlier = theirEnd.Index > ourEnd.Index
-	if theirEnd.Index == ourEnd.Index {
+	switch {
+	case theirEnd.outlasts(ourEnd):
+		b.Earlier = true
+	case !ourEnd.outlasts(theirEnd):
 		b.Earlier = theirEnd.Time < ourEnd.Time
 	}
 	return b, theirs.Last.Index > fork
 }
 
-// endOf returns the last index of a timeline, with the time at which the next one began. That time is 0 for the current timeline.
-func (h History) endOf(timeline int) Moment {
+// outlasts reports whether the copy that began t has more of the preceding timeline than the other copy, and was not merely
+// idle until it was abandoned: those entries include a change, or were written while the other copy was already running.
+func (t Timeline) outlasts(other Timeline) bool {
+	return t.Index > other.Index && (t.Changed > other.Index || t.Previous > other.Time)
+}
+
+// endOf returns the timeline that follows another. After the current one, it has not begun yet, and its time is 0.
+func (h History) endOf(timeline int) Timeline {
 	if timeline+1 < len(h.Timelines) {
 		return h.Timelines[timeline+1]
 	}
-	return Moment{Index: h.Last.Index}
+	return Timeline{Moment: Moment{Index: h.Last.Index}, Previous: h.Last.Time, Changed: h.Changed.Index}
 }

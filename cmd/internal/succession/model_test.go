@@ -21,6 +21,7 @@ var searches = []struct {
 	{7, 2, []string{"clone", "start", "crash", "upload", "commit", "seal", "delete orphan"}},
 	{8, 2, []string{"clone", "start", "crash", "change", "mark", "sweep", "publish", "wait"}},
 	{8, 2, []string{"clone", "recover", "restore", "start", "crash", "change", "publish", "take ownership", "discard", "raise marker"}},
+	{9, 2, []string{"clone", "start", "crash", "tick", "change", "publish"}},
 	{7, 3, []string{"clone", "start", "change", "publish", "outage"}},
 	{5, 3, slices.Sorted(maps.Keys(steps))},
 }
@@ -149,12 +150,21 @@ type truth struct {
 	taken, replaced bool
 }
 
-// continuedFirst compares the parts of two logs that follow their common entries. The copy that continues a term is the original.
+// continuedFirst compares the parts of two logs that follow their common entries. The copy that continues a term is the original,
+// unless it was idle, had stopped before the other copy started, and has returned after that.
 func continuedFirst(theirs, ours modelLog) bool {
-	if theirs[0] != entryStart {
+	if ours == "" {
+		return theirs[0] != entryStart
+	}
+	if ours[0] != entryStart {
+		return !continuedFirst(ours, theirs)
+	}
+	restart := strings.IndexByte(string(theirs), entryStart)
+	if restart < 0 || theirs[:restart].hasChanges() {
 		return true
 	}
-	return ours != "" && ours[0] == entryStart && theirs[1] < ours[1]
+	ranBeside := restart > 0 && theirs[restart-1] > ours[1]
+	return ranBeside || theirs[restart+1] < ours[1]
 }
 
 func truthOf(w *world, s modelStore, c modelCopy) (is truth) {

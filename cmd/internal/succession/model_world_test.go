@@ -1,6 +1,8 @@
 package succession
 
-import "strings"
+import (
+	"strings"
+)
 
 // The model has up to three copies of a cluster, and two stores. A log is a string with two bytes for each entry: its kind, and its
 // time. No two entries have the same time, so comparing whole logs gives the truth against which the product's rules are checked.
@@ -54,10 +56,11 @@ const (
 func (d design) history(l modelLog) (h History) {
 	var marked Moment
 	for i := 0; i < len(l); i += 2 {
+		previous := h.Last
 		h.Last = Moment{Index: h.Last.Index + 1, Time: int64(l[i+1])}
 		switch kind := l[i]; {
 		case kind == entryStart && (i == 0 || d.without != ruleTimeline):
-			h.Timelines = append(h.Timelines, Moment{Index: h.Last.Index - 1, Time: h.Last.Time})
+			h.Timelines = append(h.Timelines, Timeline{Moment{previous.Index, h.Last.Time}, previous.Time, h.Changed.Index})
 		case kind == entryChange, kind == entryCommit:
 			h.Changed = h.Last
 		case kind == entryMark:
