@@ -30,7 +30,7 @@ type replayPlan struct {
 }
 
 // planReplay returns an error if the backup that ends at w would overwrite entries that may have been acknowledged.
-func (r *Recovery) planReplay(w *metav1.Witness, segments ArchivedSegments) (replayPlan, error) {
+func (r *Recovery) planReplay(w *metav1.Witness, archived timelines, segments ArchivedSegments) (replayPlan, error) {
 	end, continued, err := r.findRecovery()
 	contained := w.GetIndex() <= r.Applied || (w.GetIndex() <= end && r.logs.Continues(w))
 	if err != nil || contained {
@@ -41,6 +41,9 @@ func (r *Recovery) planReplay(w *metav1.Witness, segments ArchivedSegments) (rep
 	}
 	plan := replayPlan{needed: true, end: end}
 	plan.conflict, err = r.findConflict(segments, end)
+	if err == nil && plan.conflict == 0 {
+		plan.conflict, err = r.findOtherTimeline(archived, min(end, w.GetIndex()))
+	}
 	if plan.conflict == 0 && w.GetIndex() <= end {
 		plan.conflict = w.GetIndex()
 	}
@@ -65,13 +68,9 @@ func (r *Recovery) findRecovery() (end uint64, continued bool, err error) {
 	end = r.LastIndex
 	var recoveries uint64
 	for index := r.Applied + 1; index <= r.LastIndex; index++ {
-		var l raft.Log
-		if err := r.logs.GetLog(index, &l); err != nil {
-			return 0, false, fmt.Errorf("read entry %d: %w", index, err)
-		}
-		var entry metav1.Entry
-		if err := proto.Unmarshal(commandData(&l), &entry); err != nil {
-			return 0, false, fmt.Errorf("decode entry %d: %w", index, err)
+		_, entry, err := r.readEntry(index)
+		if err != nil {
+			return 0, false, err
 		}
 		if slices.ContainsFunc(entry.GetCommands(), func(c *metav1.Command) bool { return c.GetRaiseIncarnation() != nil }) {
 			end = min(end, index-entriesPerRecovery)
@@ -110,6 +109,69 @@ func (r *Recovery) findConflict(segments ArchivedSegments, end uint64) (conflict
 		}
 	}
 	return conflict, nil
+}
+
+// timelines lists the timelines of a state, oldest first (META-25).
+type timelines []*metav1.Timeline
+
+func readTimelines(s *meta.State) (clock *metav1.Clock, all timelines, err error) {
+	v := s.View()
+	defer v.Close()
+	return v.Timelines()
+}
+
+// at returns the timeline that has an index, or nil if that is not recorded.
+func (all timelines) at(index uint64) *metav1.Timeline {
+	for _, t := range slices.Backward(all) {
+		if t.GetAfter() < index {
+			return t
+		}
+	}
+	return nil
+}
+
+// findOtherTimeline returns an applied index, or else the first index up to end, whose entry the backup has from another leader.
+// It returns 0 if there is none. Unlike segments, timelines do not expire, and they prove the history of a snapshot.
+func (r *Recovery) findOtherTimeline(archived timelines, end uint64) (uint64, error) {
+	clock, own, err := readTimelines(r.state)
+	if err != nil {
+		return 0, err
+	}
+	term, began := clock.GetTerm(), own.at(clock.GetIndex()).GetWallTime()
+	if t := archived.at(clock.GetIndex()); t != nil && t.GetWallTime() != began {
+		return clock.GetIndex(), nil
+	}
+	for index := r.Applied + 1; index <= end; index++ {
+		l, entry, err := r.readEntry(index)
+		if err != nil {
+			return 0, err
+		}
+		if l.Type != raft.LogCommand {
+			continue
+		}
+		t := archived.at(index)
+		isFirst := t != nil && t == archived[0] && t.GetAfter() == index-1 // An upgrade starts a timeline within a term.
+		if l.Term != term || (isFirst && len(own) == 0) {
+			term, began = l.Term, entry.GetWallTime()
+		}
+		if t != nil && t.GetWallTime() != began {
+			return index, nil
+		}
+	}
+	return 0, nil
+}
+
+// readEntry returns an entry of the log with its decoded commands.
+func (r *Recovery) readEntry(index uint64) (*raft.Log, *metav1.Entry, error) {
+	var l raft.Log
+	if err := r.logs.GetLog(index, &l); err != nil {
+		return nil, nil, fmt.Errorf("read entry %d: %w", index, err)
+	}
+	var entry metav1.Entry
+	if err := proto.Unmarshal(commandData(&l), &entry); err != nil {
+		return nil, nil, fmt.Errorf("decode entry %d: %w", index, err)
+	}
+	return &l, &entry, nil
 }
 
 // commandData returns the encoded commands of an entry, or nil for Raft's internal entries.

@@ -41,9 +41,9 @@ func (r *Recovery) Replay(load func(*kv.Store) error, segments ArchivedSegments)
 		return fmt.Errorf("%w: %w", ErrNotReplayed, err)
 	}
 	var plan replayPlan
-	w, err := r.stage(store, load)
+	w, archived, err := r.stage(store, load)
 	if err == nil {
-		plan, err = r.planReplay(w, segments)
+		plan, err = r.planReplay(w, archived, segments)
 	}
 	if err == nil && plan.needed {
 		err = r.keepCopy()
@@ -73,7 +73,7 @@ func (r *Recovery) Replay(load func(*kv.Store) error, segments ArchivedSegments)
 	return r.loadStanding()
 }
 
-// keepCopy saves the state and the log. Segments may have expired, and matching ones do not prove the history of a later snapshot.
+// keepCopy saves the state and the log. Without timelines, nothing proves that the backup has the same history.
 func (r *Recovery) keepCopy() error {
 	dir, err := os.MkdirTemp(r.dir.path, "before-replay-")
 	if err != nil {
@@ -93,23 +93,24 @@ func (r *Recovery) keepCopy() error {
 }
 
 // stage fills store, and makes it a durable snapshot with this node's Raft configuration.
-func (r *Recovery) stage(store *kv.Store, load func(*kv.Store) error) (_ *metav1.Witness, err error) {
+func (r *Recovery) stage(store *kv.Store, load func(*kv.Store) error) (_ *metav1.Witness, _ timelines, err error) {
 	if err := load(store); err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	staged, err := meta.Open(store)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	defer func() { err = errors.Join(err, staged.Close()) }()
 	log, err := r.summarizeLog()
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	index, term := staged.Applied()
 	w := &metav1.Witness{
 		Index: index, Term: term,
 		Configuration: raft.EncodeConfiguration(log.configuration), ConfigurationIndex: min(log.configIndex, index),
 	}
-	return w, staged.SetWitness(w)
+	_, archived, err := readTimelines(staged)
+	return w, archived, errors.Join(err, staged.SetWitness(w))
 }

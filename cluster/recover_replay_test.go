@@ -11,6 +11,7 @@ import (
 	"github.com/pontoon-registry/pontoon/cluster/raftlog"
 	"github.com/pontoon-registry/pontoon/meta"
 	"github.com/pontoon-registry/pontoon/meta/kv"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
 // youngDisk is a data directory that has a log, but has applied nothing.
@@ -73,13 +74,16 @@ func (d youngDisk) replay(term uint64, third string) error {
 		entries = append(entries, meta.LogEntry{Index: 3, Term: term, Data: d.encode(third)})
 	}
 	entries = append(entries, meta.LogEntry{Index: 20, Term: term})
-	load := func(store *kv.Store) error {
+	return d.Replay(d.loader(entries), func(yield func(uint64, []meta.LogEntry) bool) { yield(1, entries) })
+}
+
+func (d youngDisk) loader(entries []meta.LogEntry) func(*kv.Store) error {
+	return func(store *kv.Store) error {
 		s, err := meta.Open(store)
 		d.check(err)
 		_, err = s.Apply(entries)
 		return errors.Join(err, s.Close())
 	}
-	return d.Replay(load, func(yield func(uint64, []meta.LogEntry) bool) { yield(1, entries) })
 }
 
 func TestReplayOverwritesOnlyWhatRaftWould(t *testing.T) {
@@ -136,5 +140,35 @@ func TestRecoveryExceedsTheArchivedIncarnations(t *testing.T) {
 	d.check(d.Recover(time.Now()))
 	if d.Incarnation != 4 {
 		t.Errorf("got incarnation %d, expected 4", d.Incarnation)
+	}
+}
+
+func TestReplayRecognizesASnapshotOfACloneWithoutItsSegments(t *testing.T) {
+	for _, applied := range []bool{false, true} {
+		for forkAfter, want := range map[int]error{1: errOtherHistory, 2: nil} {
+			d := newYoungDisk(t)
+			entry := func(index, term uint64, c *metav1.Command) meta.LogEntry {
+				data, err := ledger.EncodeEntry(0, int64(index), c)
+				d.check(err)
+				return meta.LogEntry{Index: index, Term: term, Data: data}
+			}
+			first := &metav1.InitCluster{ClusterId: "c", Epoch: "e", Name: "c", Incarnation: 1, Version: CommandVersion}
+			local := []meta.LogEntry{
+				entry(4, 1, &metav1.Command{Kind: &metav1.Command_InitCluster{InitCluster: first}}),
+				entry(5, 1, putNode("x", "acknowledged")),
+			}
+			for _, e := range local {
+				d.check(d.logs.StoreLog(&raft.Log{Index: e.Index, Term: e.Term, Type: raft.LogCommand, Data: e.Data}))
+			}
+			if applied {
+				_, err := d.state.Apply(local)
+				d.check(err)
+			}
+			d.check(d.loadStanding())
+			archived := append(local[:forkAfter], entry(20, 2, putNode("x", "later")))
+			if err := d.Replay(d.loader(archived), func(func(uint64, []meta.LogEntry) bool) {}); !errors.Is(err, want) {
+				t.Errorf("applied %v, %d common entries: got %v, expected %v", applied, forkAfter, err, want)
+			}
+		}
 	}
 }
