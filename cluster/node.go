@@ -248,6 +248,7 @@ func (n *Node) openNetwork(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
+	n.reporter.transport = n.host.Raft()
 	n.peers.host = n.host
 	if n.cfg.GossipListen == "" {
 		return nil

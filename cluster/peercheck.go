@@ -24,6 +24,8 @@ const (
 	// restoreElectionPause is the pause between two rounds of chooseRestore, and restoreElectionTimeout limits all rounds.
 	restoreElectionPause   = 100 * time.Millisecond
 	restoreElectionTimeout = 30 * time.Second
+	// comparisonTimeout limits the wait for the peers' first comparison with the stores.
+	comparisonTimeout = time.Minute
 	// recheckPause is the minimum time between two requests that reports have triggered, because each request is a report too.
 	recheckPause = time.Second
 	// saveProgressInterval is how often the members' progress is saved, in addition to the shutdown.
@@ -66,16 +68,11 @@ func (c *peerCheck) self() localNode {
 // checkAtStart asks the join addresses and the last known members, and records the start unless a report forbids it. It runs
 // before Raft starts, because an outdated copy could vote twice or for a leader that lacks acknowledged entries.
 func (c *peerCheck) checkAtStart(ctx context.Context) error {
-	var joined, members, twins []peerReport
-	var wg sync.WaitGroup
-	wg.Go(func() { joined = c.ask(ctx, c.cfg.Join) })
-	wg.Go(func() { members = c.ask(ctx, c.memberAddresses()) })
-	wg.Go(func() { twins = c.askPreviousAddresses(ctx) })
-	wg.Wait()
-	if err := ctx.Err(); err != nil {
+	joined, all, err := c.collectReports(ctx)
+	if err != nil {
 		return err
 	}
-	if err := c.checkDirectory(slices.Concat(twins, joined, members)); err != nil {
+	if err := c.checkDirectory(all); err != nil {
 		return err
 	}
 	if err := c.electRestore(ctx, joined); err != nil {
@@ -90,6 +87,23 @@ func (c *peerCheck) checkAtStart(ctx context.Context) error {
 		}
 	}
 	return c.recordStart()
+}
+
+// collectReports returns the reports from the join addresses, and all reports. It asks again while one awaits a comparison.
+func (c *peerCheck) collectReports(ctx context.Context) (joined, all []peerReport, err error) {
+	for began := time.Now(); time.Since(began) < comparisonTimeout; pace.Sleep(ctx, recheckPause) {
+		var members, twins []peerReport
+		var wg sync.WaitGroup
+		wg.Go(func() { joined = c.ask(ctx, c.cfg.Join) })
+		wg.Go(func() { members = c.ask(ctx, c.memberAddresses()) })
+		wg.Go(func() { twins = c.askPreviousAddresses(ctx) })
+		wg.Wait()
+		all = slices.Concat(twins, joined, members)
+		if ctx.Err() != nil || !slices.ContainsFunc(all, c.self().awaitsComparison) {
+			return joined, all, ctx.Err()
+		}
+	}
+	return nil, nil, errors.New("the running nodes have not compared the cluster with its stores yet: start this node again")
 }
 
 func (c *peerCheck) recordStart() error {
@@ -166,6 +180,9 @@ func (c *peerCheck) checkReceived(ctx context.Context, report peerReport) error 
 func (c *peerCheck) checkDirectory(reports []peerReport) error {
 	self := c.self()
 	for _, p := range reports {
+		if self.awaitsComparison(p) {
+			continue
+		}
 		if self.mayBeNewerThan(p) {
 			if self.Confirmed {
 				continue

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/pontoon-registry/pontoon/cluster/transport"
 )
 
 // peerReport is a node's description of itself and of its cluster's members. Gossip carries it in every state exchange, also before
@@ -24,6 +26,8 @@ type peerReport struct {
 	Provisional bool `json:"provisional,omitempty"`
 	// Outdated is true while the cluster is paused, because its stores have a newer state.
 	Outdated bool `json:"outdated,omitempty"`
+	// Comparing is true until the node has checked that for the first time.
+	Comparing bool `json:"comparing,omitempty"`
 	// Guest is roster.isGuest.
 	Guest bool `json:"guest,omitempty"`
 
@@ -42,7 +46,7 @@ type peerReport struct {
 	SoleIndex uint64 `json:"sole,omitempty"`
 }
 
-// memberProgress is a member's boot ID in the address book, and the highest applied index that this boot has reported.
+// memberProgress is a member's boot ID in the address book, and the highest committed index that this boot is known to have.
 type memberProgress struct {
 	Boot    string `json:"boot,omitempty"`
 	Applied uint64 `json:"applied,omitempty"`
@@ -56,13 +60,14 @@ const reportsBuffer = 64
 // reporter creates this node's report, and receives those of other nodes. It is safe for concurrent use.
 type reporter struct {
 	id, boot string
-	// address is set before gossip opens.
-	address string
-	dir     *directory
-	raft    *raftHandle
-	roster  *roster
-	fresh   *freshness
-	applied func() uint64
+	// address and transport are set before gossip opens. transport is nil without a listener.
+	address   string
+	transport *transport.Raft
+	dir       *directory
+	raft      *raftHandle
+	roster    *roster
+	fresh     *freshness
+	applied   func() uint64
 	// initial describes the log before Raft has started.
 	initial logSummary
 	// saved is the progress that the previous process has saved.
@@ -70,6 +75,8 @@ type reporter struct {
 	received chan peerReport
 	// rejected is set when the node stops because of a report. Its own reports must not stop another node afterwards.
 	rejected atomic.Bool
+	// comparing is peerReport.Comparing.
+	comparing atomic.Bool
 
 	mu      sync.Mutex // guards the fields below
 	started int64
@@ -77,6 +84,10 @@ type reporter struct {
 	// return to disk snapshots that were taken moments apart.
 	progress map[string]uint64
 }
+
+// SetComparing tells the peers whether this node has yet to compare the cluster with its stores. Until it has, it may belong to a
+// quorum of old copies, so no peer gives up its data directory for it.
+func (n *Node) SetComparing(comparing bool) { n.reporter.comparing.Store(comparing) }
 
 // markStarted records that the node has passed its check at startup.
 func (r *reporter) markStarted() {
@@ -87,13 +98,14 @@ func (r *reporter) markStarted() {
 
 // report returns this node's current report.
 func (r *reporter) report() peerReport {
+	comparing := r.comparing.Load() // The pause is recorded before this is cleared.
 	ident := r.dir.currentIdentity()
 	system, _ := systemOf(r.roster.state) // A new state has no such row.
 	committed, configIndex := r.roster.committedConfiguration()
 	report := peerReport{
 		ID: r.id, Boot: r.boot, Address: r.address, ClusterID: ident.ClusterID, Incarnation: ident.Incarnation, Life: system.GetLife(),
 		Provisional: ident.Provisional, Applied: r.applied(), ConfigIndex: configIndex, Members: map[string]memberProgress{},
-		Outdated: r.roster.isOutdated(), Guest: r.roster.isGuest(ident.Incarnation),
+		Outdated: r.roster.isOutdated(), Comparing: comparing, Guest: r.roster.isGuest(ident.Incarnation),
 	}
 	if system != nil && memberIncarnation(system) < ident.Incarnation {
 		report.Life = r.boot // A recovery is not applied yet, and its life differs from that of any other recovery.
@@ -109,6 +121,13 @@ func (r *reporter) report() peerReport {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.progress[r.boot] = report.Applied
+	if r.transport != nil { // Gossip alone would lag by seconds.
+		for id, index := range r.transport.TakeStored() {
+			if boot := boots[id]; boot != "" {
+				r.progress[boot] = max(r.progress[boot], index)
+			}
+		}
+	}
 	for _, s := range committed.Servers {
 		boot := boots[string(s.ID)]
 		report.Members[string(s.ID)] = memberProgress{Boot: boot, Applied: r.progress[boot], Saved: r.saved[boot]}

@@ -46,6 +46,13 @@ func (n localNode) mayBeNewerThan(peer peerReport) bool {
 	return peer.Outdated && (how != "" || ahead)
 }
 
+// awaitsComparison reports whether a peer's report has to be ignored until that peer has compared its cluster with the stores.
+func (n localNode) awaitsComparison(peer peerReport) bool {
+	pending := peer.Comparing && peer.Serving && !peer.Outdated
+	peer.Outdated = true
+	return pending && n.mayBeNewerThan(peer)
+}
+
 // evidenceOfCopy says how a peer's report shows that this data directory is not the node's current one. It returns "" otherwise.
 func (n localNode) evidenceOfCopy(peer peerReport) string {
 	known := peer.Members[n.ID]

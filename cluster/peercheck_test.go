@@ -82,6 +82,24 @@ func TestOldImageIsRejectedWhileItsOriginalIsDown(t *testing.T) {
 	})
 }
 
+func TestRecentImageIsRejectedBeforeGossipHasReportedTheProgress(t *testing.T) {
+	for name, victim := range map[string]int{"leader": 0, "follower": 1} {
+		t.Run(name, func(t *testing.T) {
+			withFleet(t, func(t testing.TB, f fleet) {
+				nodes := f.trio()
+				f.settle()
+				image := f.image(nodes[victim])
+				for i := range 5 {
+					pushTag(t, nodes[victim], fmt.Sprintf("new%d", i))
+				}
+				f.isolate(victim)
+				f.halt(nodes[victim])
+				f.wantRejected(3, image, ErrDeparted, "its log ends at")
+			})
+		})
+	}
+}
+
 func TestOldImageIsRejectedAfterAllNodesHaveRestarted(t *testing.T) {
 	withFleet(t, func(t testing.TB, f fleet) {
 		nodes := f.trio()
@@ -173,8 +191,17 @@ func TestQuorumOfOldCopiesDoesNotRejectTheMembers(t *testing.T) {
 		}
 		f.halt(nodes...)
 		copies := []*testNode{f.start(3, first), f.start(2, second)}
-		mustWrite(t, copies[0], systemCommand(copies[0].id, meta.PauseOutdated("its backups are newer", 0)))
+		for _, n := range copies {
+			n.SetComparing(true)
+		}
 		f.settle()
+		var pause sync.WaitGroup
+		pause.Go(func() {
+			<-time.After(10 * time.Second)
+			mustWrite(t, copies[0], systemCommand(copies[0].id, meta.PauseOutdated("its backups are newer", 0)))
+		})
+		f.wantRejected(1, dataOf(nodes[1]), errNewerThanCluster, "stop the node at")
+		pause.Wait()
 		f.wantRejected(0, dataOf(nodes[0]), errNewerThanCluster, "stop the node at")
 		f.wantRejected(1, dataOf(nodes[1]), errNewerThanCluster, "stop the node at")
 		f.halt(copies...)

@@ -31,11 +31,13 @@ type followers struct {
 	// ends holds the followers that may get an early append, and early the requests that Raft has not asked for yet.
 	ends  map[raft.ServerID]logEnd
 	early map[raft.ServerID]*earlyAppend
+	// stored is the result of TakeStored. It outlasts the term.
+	stored map[string]uint64
 }
 
 func newFollowers() *followers {
 	return &followers{acked: make(chan struct{}, 1), all: map[raft.ServerID]Follower{}, heartbeats: map[raft.ServerID]time.Time{},
-		ends: map[raft.ServerID]logEnd{}, early: map[raft.ServerID]*earlyAppend{}}
+		ends: map[raft.ServerID]logEnd{}, early: map[raft.ServerID]*earlyAppend{}, stored: map[string]uint64{}}
 }
 
 // advanceTerm resets f if term is newer, and reports whether term is current. The caller must hold mu.
@@ -75,12 +77,30 @@ func (f *followers) recordAppend(id raft.ServerID, r *raft.AppendEntriesRequest)
 	}
 	at := f.all[id]
 	f.all[id] = Follower{Log: max(at.Log, matchIndex), Commit: max(at.Commit, min(r.LeaderCommitIndex, matchIndex))}
+	f.stored[string(id)] = max(f.stored[string(id)], f.all[id].Commit)
 	if matchIndex > at.Log {
 		select {
 		case f.acked <- struct{}{}:
 		default: // a signal is already pending
 		}
 	}
+}
+
+// recordLeader records the commit index that a leader has sent. Its entries prove nothing, because it sends them before it stores them.
+func (f *followers) recordLeader(r *raft.AppendEntriesRequest) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.stored[string(r.ID)] = max(f.stored[string(r.ID)], r.LeaderCommitIndex)
+}
+
+// TakeStored returns, by node ID, the committed index that appends since the last call have shown to be in that node's log.
+func (r *Raft) TakeStored() map[string]uint64 {
+	f := r.followers
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	stored := f.stored
+	f.stored = map[string]uint64{}
+	return stored
 }
 
 // Acknowledged returns a channel that is signaled when followers acknowledge entries. Signals are coalesced, and there

@@ -34,6 +34,9 @@ func (s *raftService) AppendEntries(ctx context.Context, w *raftv1.AppendEntries
 	if err != nil {
 		return nil, err
 	}
+	if resp.Success && req.LeaderCommitIndex > 0 {
+		s.raft.followers.recordLeader(req)
+	}
 	return appendResponseToWire(resp), nil
 }
 

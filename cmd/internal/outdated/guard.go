@@ -20,6 +20,7 @@ type Node interface {
 	meta.Ledger
 	backup.Entries
 	ID() string
+	SetComparing(bool)
 }
 
 // Config configures a Guard. All fields are required.
@@ -92,6 +93,7 @@ func New(ctx context.Context, cfg Config) *Guard {
 	g := &Guard{Ledger: cfg.Ledger, cfg: cfg, publishers: map[string]*publisher{}}
 	g.state.Store(&state{findings: &findings{}, replaced: make(chan struct{})})
 	g.refresh(ctx)
+	cfg.Node.SetComparing(true)
 	return g
 }
 
