@@ -74,14 +74,30 @@ func TestARecoveryDrillLeavesTheStoresToTheOriginal(t *testing.T) {
 	putBack := d.recoverCopy()
 	d.n.PushSmall("app", "drill")
 	d.expectRejected("", "gc", "run", "--wait")
-	d.expectRejected("was recovered", "backup", "save")
+	d.n.MustCLI("backup", "save")
 	d.n.WaitForOutput("recovered from one node", "cluster", "resume", "--dry-run")
 	d.n.MustCLI("cluster", "resume", "--yes") // Even this mistake must not affect the stores.
-	d.expectRejected("was recovered", "backup", "save")
+	d.n.MustCLI("backup", "save")
 	d.expectRejected("does not own the primary store", "storage", "claim-replica", "--yes")
 	putBack()
 	d.start()
 	d.expectOwner("original")
+}
+
+func TestPushesToAWaitingRecoveredClusterSurviveTheLossOfItsDisk(t *testing.T) {
+	t.Parallel()
+	d := newRevertible(t, 1, "backup: {enabled: true}\n")
+	d.n.MustCLI("backup", "save")
+	d.recoverCopy()
+	d.n.MustCLI("backup", "save")
+	path := d.n.PushSmall("app", "waiting")
+	id := regexp.MustCompile(`\w+-guest-\w+`).FindString(d.n.MustCLI("backup", "list", "latest"))
+	d.n.WaitForOutput(":waiting ", "backup", "inspect", "latest", "--tags", "--cluster", id)
+	d.stop()
+	harness.Must(t, os.RemoveAll(d.DataDir))
+	d.n.MustCLI("backup", "restore", "latest", "--if-empty")
+	d.start()
+	d.n.ExpectGet(http.StatusOK, path)
 }
 
 func TestARecoveryIsRepeatedAfterTheWrongNodeTookOwnership(t *testing.T) {
@@ -118,7 +134,7 @@ func TestARecoveryAtVersion11WaitsForOwnership(t *testing.T) {
 		d.n.PushSmall("team/app", "v1")
 		d.n.WaitForOutput("not paused", "cluster", "resume", "--dry-run")
 		d.expectRejected("", "gc", "run", "--wait")
-		d.expectRejected("was recovered", "backup", "save")
+		d.n.MustCLI("backup", "save")
 		if sent.Load() != before {
 			t.Error("a webhook was sent before the cluster took ownership")
 		}

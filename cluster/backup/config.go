@@ -59,6 +59,8 @@ type Config struct {
 	Owns func(context.Context) error
 	// Copies lets backups continue after those of another copy of the cluster. If it is nil, such backups are an error.
 	Copies OtherCopies
+	// IsGuest, if not nil, reports whether backups are written under GuestID. Restart Run when its result changes.
+	IsGuest func() bool
 	// Schedule says when full snapshots are taken, in the syntax of package schedule and the node's time zone. The
 	// default is @daily.
 	Schedule string

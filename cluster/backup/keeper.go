@@ -149,7 +149,7 @@ func (k *Keeper) maintain(ctx context.Context) {
 			}
 			retain.record(retainCtx, k, StepRetain,
 				"failed to delete old backups; they still use space, and the layers that they protect stay in the store", err)
-			if s.paused { // A restored cluster is not expected to own the store yet.
+			if s.paused { // A restored or recovered cluster is not expected to own the store yet.
 				health.Done(retainCtx, nil, time.Time{})
 			}
 		}
@@ -218,9 +218,10 @@ func (k *Keeper) readState(ctx context.Context, read meta.Read) (*backupState, e
 		if err != nil {
 			return err
 		}
-		s.clusterID, s.incarnation = system.GetClusterId(), system.GetIncarnation()
+		s.clusterID, s.incarnation = k.archiveID(system), system.GetIncarnation()
 		s.version, s.clock = system.GetVersion(), v.ClusterTime()
 		s.paused, _ = v.Paused() // The next call returns the error.
+		s.paused = s.paused || s.clusterID != system.GetClusterId()
 		s.rows, err = v.Backups()
 		return err
 	})

@@ -16,7 +16,6 @@ import (
 	"github.com/pontoon-registry/pontoon/blobs/crypt"
 	"github.com/pontoon-registry/pontoon/blobs/mem"
 	"github.com/pontoon-registry/pontoon/meta/kv"
-	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
 func newKeys(t *testing.T) (node, offline crypt.Keys) {
@@ -149,7 +148,7 @@ func (a unreadableObject) Get(ctx context.Context, name string) ([]byte, error) 
 
 func TestAnUnreadableSnapshotStopsOnlyNodesThatLackTheKey(t *testing.T) {
 	manifest := func(n int) string {
-		return snapshotPlace(&metav1.System{ClusterId: "c0", Incarnation: 1}, uint64(n), id(n)).Folder + manifestName
+		return snapshotPlace("c0", 1, uint64(n), id(n)).Folder + manifestName
 	}
 	encrypting, _ := newKeys(t)
 	for _, cause := range []error{fs.ErrPermission, blobs.ErrUnavailable, blobs.ErrNotFound} {

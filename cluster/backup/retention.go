@@ -69,7 +69,7 @@ func (s *backupState) age(b meta.BackupItem) int64 {
 // forget deletes the objects of a retired backup and then its record.
 func (k *Keeper) forget(ctx context.Context, s *backupState, b meta.BackupItem) error {
 	if b.GetPlace() == PlaceArchive {
-		if err := k.removeBackup(ctx, s, b.ID); err != nil {
+		if err := k.removeBackup(ctx, s, b); err != nil {
 			return err
 		}
 	}
@@ -81,16 +81,19 @@ func (k *Keeper) forget(ctx context.Context, s *backupState, b meta.BackupItem) 
 }
 
 // removeBackup deletes all folders of a backup. Attempts at different indexes may have left several.
-func (k *Keeper) removeBackup(ctx context.Context, s *backupState, id string) error {
+func (k *Keeper) removeBackup(ctx context.Context, s *backupState, b meta.BackupItem) error {
 	if err := k.cfg.Owns(ctx); err != nil {
 		return fmt.Errorf("nothing is deleted: %w", err)
+	}
+	if p, ok := parseName(b.GetName() + manifestName); ok && isGuestID(p.ClusterID, s.clusterID) {
+		return k.removeGuestBackup(ctx, s, p)
 	}
 	all, err := List(ctx, k.cfg.Archive, s.clusterID)
 	if err != nil {
 		return err
 	}
 	for _, snapshot := range all {
-		if snapshot.ID != id {
+		if snapshot.ID != b.ID {
 			continue
 		}
 		if err := k.removeFolder(ctx, snapshot.Folder); err != nil {

@@ -20,7 +20,7 @@ func (s *shipper) findHead(ctx context.Context) (ready bool, err error) {
 		if err != nil {
 			return err
 		}
-		s.clusterID, s.incarnation, s.life = system.GetClusterId(), system.GetIncarnation(), system.GetLife()
+		s.clusterID, s.incarnation, s.life = s.k.archiveID(system), system.GetIncarnation(), system.GetLife()
 		ready = system.GetVersion() >= minClusterVersion
 		viewIndex = v.Index()
 		rows, err = v.Backups()

@@ -124,7 +124,8 @@ func OpenStored(ctx context.Context, archive blobs.Archive, p Place) (*Snapshot,
 		return nil, err
 	}
 	m := s.Manifest()
-	if m.ClusterID != p.ClusterID || m.Incarnation != p.Incarnation {
+	sameCluster := m.ClusterID == p.ClusterID || isGuestID(p.ClusterID, m.ClusterID)
+	if !sameCluster || m.Incarnation != p.Incarnation {
 		return nil, fmt.Errorf("open backup: %w", fileError(p.Folder+manifestName, ErrOtherCluster,
 			"it names cluster %s, incarnation %d", m.ClusterID, m.Incarnation))
 	}

@@ -71,6 +71,9 @@ func (k *Keeper) recordMissing(before *backupState, stored []Stored) {
 		if b.GetPlace() != PlaceArchive || b.GetState() != metav1.BackupState_BACKUP_STATE_COMPLETE {
 			continue
 		}
+		if p, ok := parseName(b.GetName() + manifestName); ok && p.ClusterID != before.clusterID { // See GuestID.
+			continue
+		}
 		if !slices.ContainsFunc(stored, func(snapshot Stored) bool { return snapshot.Folder == b.GetName() && snapshot.Complete }) {
 			k.missing[b.ID] = true
 			k.cfg.Logger.Error("a completed backup is missing from the backup storage; check whether the location was changed or emptied",

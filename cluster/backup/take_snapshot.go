@@ -71,8 +71,8 @@ func (k *Keeper) dueReason(s *backupState, now time.Time) string {
 		return fmt.Sprintf("the archived log continues from index %d, after the last backup at index %d",
 			k.minSnapshotIndex(), last.GetIndex())
 	}
-	if p, ok := parseName(s.latest().GetName() + manifestName); !ok || p.Incarnation != s.incarnation {
-		return "the last backup was taken before the cluster was recovered"
+	if p, ok := parseName(s.latest().GetName() + manifestName); !ok || p.Incarnation != s.incarnation || p.ClusterID != s.clusterID {
+		return "the last backup was taken before the cluster was recovered or took ownership"
 	}
 	if !k.schedule.Next(s.openedAt(opened, now)).After(now) {
 		return "scheduled"
@@ -118,7 +118,7 @@ func (k *Keeper) takeSnapshot(ctx context.Context, id string) error {
 		if err != nil {
 			return err
 		}
-		place = snapshotPlace(system, v.Index(), id)
+		place = snapshotPlace(k.archiveID(system), system.GetIncarnation(), v.Index(), id)
 		sink := &idempotentSink{bucketSink{k.cfg.Archive, place.Folder}}
 		w, err = write(ctx, v, k.cfg.Release, sink, progress)
 		return err
@@ -151,9 +151,9 @@ func (k *Keeper) takeSnapshot(ctx context.Context, id string) error {
 	return nil
 }
 
-func snapshotPlace(system *metav1.System, index uint64, id string) Place {
-	return Place{ClusterID: system.GetClusterId(), Incarnation: system.GetIncarnation(), Index: index, ID: id,
-		Folder: fmt.Sprintf("%s%020d-%s/", fullFolder(system.GetClusterId(), system.GetIncarnation()), index, id)}
+func snapshotPlace(clusterID string, incarnation, index uint64, id string) Place {
+	return Place{ClusterID: clusterID, Incarnation: incarnation, Index: index, ID: id,
+		Folder: fmt.Sprintf("%s%020d-%s/", fullFolder(clusterID, incarnation), index, id)}
 }
 
 // readBack verifies a snapshot that was just written (BACKUP-1). It removes a damaged snapshot, so that it is not

@@ -29,7 +29,7 @@ func newClusterRecover(a *app) *cobra.Command {
 			"   Other changes are lost, including revocations and changes to access rules: repeat the most recent ones.\n" +
 			"5. Empty the data directories of all other nodes and start them. They join as new nodes.\n" +
 			"6. Unless this is a drill, run `pontoon gc take-ownership` and `pontoon cluster resume`. Until then, the cluster serves\n" +
-			"   pulls and pushes, but backs up, deletes and sends nothing, except for ACME orders.\n" +
+			"   pulls and pushes, but deletes and sends nothing, except for ACME orders.\n" +
 			"   --take-ownership in step 4 replaces this step.\n\n" +
 			"Recovery increases the cluster's incarnation number, so an old member that returns is rejected.\n" +
 			"It also finalizes a pending upgrade, unless cluster.upgrade is manual or the upgrade check has a finding.",
@@ -127,7 +127,7 @@ func (a *app) writeStepsAfterRecovery(c *config.Config, r *cluster.Recovery) err
 	if a.wantsJSON() {
 		w = a.err
 	}
-	reason := "The cluster will serve pulls and pushes, but back up, delete and send nothing, except for ACME orders."
+	reason := "The cluster will serve pulls and pushes, but delete and send nothing, except for ACME orders."
 	if r.TakeOwnership {
 		reason = "--take-ownership is not enough, because of an earlier restore or recovery."
 	}

@@ -76,7 +76,12 @@ func (a *app) replayArchive(ctx context.Context, archive blobs.Archive, r *clust
 		return notReplayed(err)
 	}
 	own := backup.Position{Incarnation: system.GetIncarnation(), Index: r.Applied}
-	last, err := backup.LastPosition(ctx, archive, r.ClusterID, own)
+	id := r.ClusterID
+	last, err := backup.LastPosition(ctx, archive, id, own)
+	if err == nil && last.Index == 0 && meta.IsGuestLife(system.GetLife()) { // The previous recovery has not taken ownership.
+		id = backup.GuestID(system)
+		last, err = backup.LastPosition(ctx, archive, id, own)
+	}
 	switch {
 	case err != nil:
 		return notReplayed(err)
@@ -89,7 +94,7 @@ func (a *app) replayArchive(ctx context.Context, archive blobs.Archive, r *clust
 	}
 	var target backup.Target
 	load := func(store *kv.Store) error {
-		snapshot, err := backup.OpenBucket(ctx, archive, backup.Selector{ClusterID: r.ClusterID, Incarnation: own.Incarnation})
+		snapshot, err := backup.OpenBucket(ctx, archive, backup.Selector{ClusterID: id, Incarnation: own.Incarnation})
 		if err != nil {
 			return err
 		}
@@ -102,7 +107,7 @@ func (a *app) replayArchive(ctx context.Context, archive blobs.Archive, r *clust
 		_, err = backup.Load(ctx, snapshot, store, target, loadProgress(line, ""))
 		return err
 	}
-	segments, err := a.sharedSegments(ctx, backup.OpenLog(archive, r.ClusterID, own.Incarnation), r.Standing)
+	segments, err := a.sharedSegments(ctx, backup.OpenLog(archive, id, own.Incarnation), r.Standing)
 	if err != nil {
 		return notReplayed(err)
 	}

@@ -13,8 +13,9 @@
 //     within a second. Below command version 11, which cannot resume, only the upgraded nodes do that.
 //   - OUTDATED-4: after [Config.MaxAge], it is unready and serves only the local socket. Restarts do not extend that time.
 //   - OUTDATED-5: resuming starts a new incarnation, so it overwrites no newer backup.
-//   - OUTDATED-6: a recovered cluster is a guest until it takes ownership of the store. A guest writes no backup, head or
-//     audit file, so a drill never pauses the original. If the store has no marker of the cluster, resuming ends that wait.
+//   - OUTDATED-6: a recovered cluster is a guest until it takes ownership of the store. A guest writes no head or audit file,
+//     and backs up under [backup.GuestID], so a drill never pauses the original.
+//     If the store has no marker of the cluster, resuming ends that wait.
 //
 // # Non-guarantees
 //

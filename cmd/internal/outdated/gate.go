@@ -28,14 +28,19 @@ func (g *Guard) StorageJob(run func(context.Context) error) func(context.Context
 	return g.runWhile((*state).mayRun, run)
 }
 
-// BackupJob is like StorageJob, but also waits while the cluster is a guest, or another copy writes the backups.
+// BackupJob is like StorageJob, but also waits while another copy writes the backups.
 func (g *Guard) BackupJob(run func(context.Context) error) func(context.Context) error {
 	return g.runWhile(func(s *state) bool { return s.mayRun() && s.checkWrites(false) == nil }, run)
 }
 
-// ReplicaJob is like BackupJob, but also waits while another copy updates the replica.
+// BackupCopyJob is like Job and BackupJob together, but also waits while the cluster is a guest.
+func (g *Guard) BackupCopyJob(run func(context.Context) error) func(context.Context) error {
+	return g.runWhile(func(s *state) bool { return s.maySend() && !s.findings.Guest && s.checkWrites(false) == nil }, run)
+}
+
+// ReplicaJob is like BackupJob, but also waits while the cluster is a guest, or another copy updates the replica.
 func (g *Guard) ReplicaJob(run func(context.Context) error) func(context.Context) error {
-	return g.runWhile(func(s *state) bool { return s.mayRun() && s.checkWrites(true) == nil }, run)
+	return g.runWhile(func(s *state) bool { return s.mayRun() && !s.findings.Guest && s.checkWrites(true) == nil }, run)
 }
 
 // SendingJob is like Job, for a job that obeys meta.View.Paused. It also waits if a recovery could not record that pause.
@@ -43,7 +48,7 @@ func (g *Guard) SendingJob(run func(context.Context) error) func(context.Context
 	return g.runWhile(func(s *state) bool { return s.maySend() && !s.holdsSending() }, run)
 }
 
-// runWhile runs a job while a condition holds, and restarts it in a new incarnation.
+// runWhile runs a job while a condition holds, and restarts it in a new incarnation or when a guest takes ownership.
 func (g *Guard) runWhile(allowed func(*state) bool, run func(context.Context) error) func(context.Context) error {
 	return func(ctx context.Context) error {
 		g.refresh(ctx)
@@ -55,9 +60,11 @@ func (g *Guard) runWhile(allowed func(*state) bool, run func(context.Context) er
 			health.Progress(ctx)
 			runCtx, cancel := context.WithCancel(ctx)
 			var watcher sync.WaitGroup
-			paused, self := false, g.state.Load().self
+			paused, began := false, g.state.Load()
 			watcher.Go(func() {
-				paused = g.await(runCtx, func(s *state) bool { return !allowed(s) || s.self != self })
+				paused = g.await(runCtx, func(s *state) bool {
+					return !allowed(s) || s.self != began.self || s.findings.Guest != began.findings.Guest
+				})
 				cancel()
 			})
 			err := run(runCtx)

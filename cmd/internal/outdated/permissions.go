@@ -72,9 +72,6 @@ func (g *Guard) RequireDelete(ctx context.Context, name string, kind succession.
 
 // checkWrites returns an error while another copy has priority in a location. The replica counts only if withReplica is set.
 func (s *state) checkWrites(withReplica bool) error {
-	if s.findings.Guest {
-		return errors.New("the cluster was recovered, and does not write to the backup location yet")
-	}
 	for _, f := range s.findings.all {
 		counts := f.Read && (withReplica || f.Role != succession.Replica)
 		if p := s.findings.Stores[f.Name]; counts && !p.Write && p.Reason != "" {
@@ -87,6 +84,9 @@ func (s *state) checkWrites(withReplica bool) error {
 // CheckBackups returns an error if another copy writes the backups, or if a restore would select those of another copy.
 func (g *Guard) CheckBackups() error {
 	s := g.state.Load()
+	if s.findings.Guest {
+		return errors.New("the backups of a recovered cluster are not verified until it takes ownership")
+	}
 	for _, f := range s.findings.all {
 		if f.archived.Incarnation > s.self.Incarnation {
 			return errors.New("the latest backups belong to another copy of this cluster")
@@ -130,6 +130,9 @@ func (a GuardedArchive) Delete(ctx context.Context, names ...string) error {
 	}
 	return a.Archive.Delete(ctx, names...)
 }
+
+// IsGuest implements backup.Config.IsGuest.
+func (a GuardedArchive) IsGuest() bool { return a.guard.state.Load().findings.Guest }
 
 // Seen implements backup.OtherCopies.
 func (a GuardedArchive) Seen() (through uint64, running bool) {

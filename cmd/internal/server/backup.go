@@ -73,7 +73,7 @@ func (r *registry) openBackups(ctx context.Context) error {
 		probed := withWriteProbe(location.archive, r.gc.checkOwnerWithAdvice, r.log)
 		c.Archive, c.Owns = r.faults.Archive(r.backup.decrypted(probed)), r.gc.checkMayDelete
 		guarded := r.guardBackups(c.Archive)
-		c.Archive, c.Copies = guarded, guarded
+		c.Archive, c.Copies, c.IsGuest = guarded, guarded, guarded.IsGuest
 		_, c.PartialListings = location.archive.(*backup.Regional)
 		r.log.Info("backups are written to "+location.description,
 			"schedule", backupConfig.Schedule, "log", backupConfig.Log, "encrypted", keys.Encrypts())

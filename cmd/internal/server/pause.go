@@ -57,9 +57,7 @@ func (r *registry) pausable(d cluster.Duty) cluster.Duty {
 	case "replica":
 		gate = r.pause().ReplicaJob
 	case "region-backups":
-		gate = func(run func(context.Context) error) func(context.Context) error {
-			return r.pause().Job(r.pause().BackupJob(run))
-		}
+		gate = r.pause().BackupCopyJob
 	case "mirrors", "webhooks", "scans", "jira", "preheat", "retention", "proxy-eviction":
 		gate = r.pause().SendingJob
 	case "gc", "scrub":
