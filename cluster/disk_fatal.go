@@ -8,6 +8,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/pontoon-registry/pontoon/cluster/state"
 )
 
 // removalDelay lets a running removal of the data directory finish. The remaining files determine the advice and the exit
@@ -26,7 +28,7 @@ type fatalHandler struct {
 
 // fatal implements kv.Options.Fatal. The first call does not return, and later calls block.
 func (h *fatalHandler) fatal(err error) {
-	h.once.Do(func() { abort(h.cfg, h.log, h.addCause(err)) })
+	h.once.Do(func() { abort(h.cfg, h.log, h.addCause(state.ExplainDamage(err))) })
 }
 
 // addCause adds to err that the data directory has disappeared, if that can be determined in time.

@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -60,11 +61,14 @@ func stepToPlacement(eligible, placed []candidate) (promote, demote []string) {
 	return promote, nil
 }
 
+// regionOf returns the region of a node for the placement of voters, which ignores case.
+func regionOf(n *metav1.Node) string { return strings.ToLower(n.GetRegion()) }
+
 // regions returns the region of each node in the address book, by ID.
 func (r *roster) regions() map[string]string {
 	regions := map[string]string{}
 	for _, m := range r.nodes() {
-		regions[m.GetId()] = m.GetRegion()
+		regions[m.GetId()] = regionOf(m)
 	}
 	return regions
 }
@@ -75,7 +79,7 @@ func (d *autopilotDelegate) recordRegionOutages(members []raft.Server, book map[
 	reachable := map[string]bool{}
 	for _, s := range members {
 		if d.sinceContact(string(s.ID)) < min(d.cfg.DeadReplace, regionTimeout) {
-			reachable[book[string(s.ID)].GetRegion()] = true
+			reachable[regionOf(book[string(s.ID)])] = true
 		}
 	}
 	if reachable[""] {
@@ -84,7 +88,7 @@ func (d *autopilotDelegate) recordRegionOutages(members []raft.Server, book map[
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for _, s := range members {
-		if region := book[string(s.ID)].GetRegion(); region != "" && !reachable[region] {
+		if region := regionOf(book[string(s.ID)]); region != "" && !reachable[region] {
 			d.lastOutage[string(s.ID)] = time.Now()
 		}
 	}

@@ -113,7 +113,9 @@ func (j *joinReadiness) waitReason(ctx context.Context) string {
 		members = slices.DeleteFunc(members, func(m memberView) bool { return m.pending })
 	}
 	reason := pendingVoterChange(members, j.id, j.cfg.Voters)
-	unregistered := slices.ContainsFunc(members, func(m memberView) bool { return m.id == j.id && m.region != j.cfg.Region })
+	unregistered := slices.ContainsFunc(members, func(m memberView) bool {
+		return m.id == j.id && !strings.EqualFold(m.region, j.cfg.Region)
+	})
 	if unregistered && j.roster.version() >= versionOfRegions {
 		reason = "joined; registering this node's region"
 	}
@@ -147,7 +149,7 @@ func (j *joinReadiness) memberViews(ctx context.Context) ([]memberView, uint64) 
 		all = append(all, memberView{
 			id:      id,
 			name:    m.GetName(),
-			region:  m.GetRegion(),
+			region:  regionOf(m.Node),
 			voter:   s.Suffrage == raft.Voter,
 			leader:  id == leader,
 			healthy: m.followsLeader() && m.Lag <= maxHealthyLag,

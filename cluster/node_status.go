@@ -92,17 +92,29 @@ func (n *Node) Status(ctx context.Context) Status {
 		s.Missing = explainAbsences(s.Members, n.gossip.Missing())
 	}
 	s.Elections = latestElections(s.Members)
-	healthy, all := 0, 0
-	for _, m := range s.Members {
-		if m.Voter {
-			all++
-			if m.followsLeader() || (leader == "" && m.Reachable) {
-				healthy++
+	s.FailureTolerance = toleranceOf(s.Members, leader != "")
+	return s
+}
+
+// toleranceOf returns Status.FailureTolerance. A voter that is low on space is part of the quorum, but cannot replace the leader.
+func toleranceOf(members []Member, hasLeader bool) int {
+	healthy, low, all := 0, 0, 0
+	for _, m := range members {
+		if !m.Voter {
+			continue
+		}
+		all++
+		if m.followsLeader() || (!hasLeader && m.Reachable) {
+			healthy++
+			if m.LowOnSpace {
+				low++
 			}
 		}
 	}
-	s.FailureTolerance = max(failureTolerance(healthy, all), -1)
-	return s
+	if failureTolerance(healthy, all) < 0 {
+		return -1
+	}
+	return max(failureTolerance(healthy-low, all), 0)
 }
 
 // followsLeader reports whether the member responds and has recent contact with the leader. A voter without contact, such

@@ -12,24 +12,47 @@ import (
 type JobProblem struct {
 	Message, Advice string
 	Jobs, Nodes     []string
+	// Resource and Procedure are set for a cause, which stands for the secondary problems of its resource.
+	ID, Resource, Procedure string
 }
 
-// JobProblems returns each distinct problem of the jobs once.
-func JobProblems(jobs []*adminv1.JobHealth) (out []JobProblem) {
+// JobProblems returns each cause once, followed by the other problems, which are merged if their messages are equal.
+func JobProblems(jobs []*adminv1.JobHealth) []JobProblem {
+	out := causesOf(jobs)
 	for _, job := range jobs {
 		for _, p := range job.GetProblems() {
-			i := slices.IndexFunc(out, func(seen JobProblem) bool { return seen.Message == p.GetMessage() })
+			i := slices.IndexFunc(out, func(seen JobProblem) bool {
+				return seen.Message == p.GetMessage() || (p.GetSecondary() && seen.Resource == p.GetResource())
+			})
 			if i < 0 {
 				i = len(out)
-				out = append(out, JobProblem{Message: p.GetMessage()})
+				out = append(out, JobProblem{Message: p.GetMessage(), ID: p.GetId()})
 			}
 			out[i].Jobs = appendNew(out[i].Jobs, job.GetName())
 			out[i].Nodes = appendNew(out[i].Nodes, job.GetNode())
-			if !strings.Contains(p.GetMessage(), p.GetAdvice()) && !strings.Contains(out[i].Advice, p.GetAdvice()) {
+			isNew := !strings.Contains(p.GetMessage(), p.GetAdvice()) && !strings.Contains(out[i].Advice, p.GetAdvice())
+			if isNew && p.GetProcedure() == out[i].Procedure {
 				out[i].Advice = strings.TrimPrefix(out[i].Advice+"; "+p.GetAdvice(), "; ")
 			}
 		}
 	}
+	return out
+}
+
+// causesOf returns the problems that have a procedure, in the order in which they should be solved.
+func causesOf(jobs []*adminv1.JobHealth) (out []JobProblem) {
+	for _, job := range jobs {
+		for _, p := range job.GetProblems() {
+			if p.GetProcedure() != "" {
+				out = append(out, JobProblem{
+					Message: p.GetMessage(), ID: p.GetId(), Resource: p.GetResource(), Procedure: p.GetProcedure(),
+					Jobs: []string{job.GetName()}, Nodes: []string{job.GetNode()},
+				})
+			}
+		}
+	}
+	urgency := map[string]int{"cluster": 2, "store": 1}
+	slices.SortStableFunc(out, func(a, b JobProblem) int { return urgency[b.Resource] - urgency[a.Resource] })
 	return out
 }
 
@@ -41,24 +64,37 @@ func appendNew(list []string, s string) []string {
 }
 
 // Repeats reports whether the problem and text, which comes from a health check or a notice, describe the same error.
+// It is for texts without a resource, such as those of an earlier release.
 func (p JobProblem) Repeats(text string) bool {
 	text = strings.ReplaceAll(text, "\n", "; ")
 	return text != "" && (strings.Contains(text, p.Message) || strings.Contains(p.Message, text))
 }
 
 // WithJobProblems returns lines with a "problem" line for each problem of the jobs, followed by a "fix" line with its advice.
-// A "problem" or "advice" line that already describes a problem becomes that problem's line.
+// Causes come first. A "problem" or "advice" line that already describes a problem becomes that problem's line.
 func WithJobProblems(lines Lines, jobs []*adminv1.JobHealth) (out Lines) {
 	problems := JobProblems(jobs)
 	shown := make([]bool, len(problems))
-	for _, line := range lines {
+	firstProblem := slices.IndexFunc(lines, func(l Line) bool { return l.Name == "problem" || l.Name == "advice" })
+	if firstProblem < 0 {
+		firstProblem = len(lines)
+	}
+	out = slices.Clone(lines[:firstProblem])
+	for i, p := range problems {
+		if p.Procedure != "" {
+			shown[i] = true
+			out.addProblem(p.ID+": "+p.Message, p)
+			out.add("fix", "follow %s", p.Procedure)
+		}
+	}
+	for _, line := range lines[firstProblem:] {
 		var same []JobProblem
 		repeated := false
 		for i, p := range problems {
 			if (line.Name != "problem" && line.Name != "advice") || !p.Repeats(line.Text) {
 				continue
 			}
-			repeated = repeated || strings.Contains(p.Message, line.Text)
+			repeated = repeated || p.Procedure != "" || strings.Contains(p.Message, line.Text)
 			if !shown[i] && !repeated {
 				shown[i] = true
 				same = append(same, p)

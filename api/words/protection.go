@@ -15,19 +15,23 @@ var lossNames = map[string]string{
 	"regional_store": "a region's store", "whole_region": "a whole region",
 }
 
-// Protection returns a line named "survives" or "at risk" for each kind of loss, and a line named "lost" if images are lost.
+// Protection returns a line named "survives", "at risk" or "unchecked" for each kind of loss, and a line "lost" if images are lost.
 func Protection(p *adminv1.Protection, now time.Time) (out Lines) {
 	explained := map[string]string{} // the first loss with each reason
 	for _, l := range p.GetLosses() {
 		name := cmp.Or(lossNames[l.GetKind()], l.GetKind())
+		result := "at risk"
+		if l.GetNotChecked() {
+			result = "unchecked"
+		}
 		switch first := explained[l.GetDetail()]; {
 		case l.GetSurvivable():
 			out.add("survives", "loss of %s: %s", name, describeRecovery(l, now))
 		case first != "":
-			out.add("at risk", "loss of %s: as for %s", name, first)
+			out.add(result, "loss of %s: as for %s", name, first)
 		default:
 			explained[l.GetDetail()] = name
-			out.add("at risk", "loss of %s: %s", name, strings.TrimSuffix(l.GetDetail()+"; "+l.GetAdvice(), "; "))
+			out.add(result, "loss of %s: %s", name, strings.TrimSuffix(l.GetDetail()+"; "+l.GetAdvice(), "; "))
 		}
 	}
 	if p.GetLostImageCount() > 0 {

@@ -3,6 +3,7 @@ package words
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -28,7 +29,7 @@ func Status(s *adminv1.GetStatusResponse, now time.Time, formatTime When) (out L
 	out.add("leader", "%s, term %d, applied index %d", cmp.Or(c.GetLeader(), "none"), c.GetTerm(), n.GetAppliedIndex())
 	out.add("quorum", "%s", Tolerance(c))
 	out.add("elections", "%s", Elections(c.GetElections(), now))
-	out = append(out, storeStatus(s.GetStore(), formatTime)...)
+	out = append(out, garbageStatus(s.GetStore(), formatTime)...)
 	out = append(out, regionStatus(s.GetRegions())...)
 	if s.GetAgents() != nil {
 		out.add("agents", "%s", Agents(s.GetAgents()))
@@ -53,25 +54,35 @@ func Status(s *adminv1.GetStatusResponse, now time.Time, formatTime When) (out L
 		out.add("advice", "%s", advice)
 	}
 	for _, check := range n.GetChecks() {
-		if !check.GetOk() {
+		if !check.GetOk() && check.GetResource() == "" {
 			out.add("problem", "%s: %s", check.GetName(), check.GetDetail())
 		}
 	}
-	return WithJobProblems(out, s.GetJobs())
+	return WithJobProblems(append(out, storeProblems(s)...), s.GetJobs())
 }
 
-func storeStatus(s *adminv1.StoreStatus, formatTime When) (out Lines) {
+func garbageStatus(s *adminv1.StoreStatus, formatTime When) (out Lines) {
 	switch {
-	case s == nil || !s.GetKnown():
-	case !s.GetOwned():
-		out.add("problem", "garbage collection is stopped: %s", s.GetProblem())
+	case !s.GetKnown() || !s.GetOwned():
 	case s.GetCollected() == nil:
 		out.add("garbage", "no cycle has ended yet")
 	default:
 		out.add("garbage", "last cycle %s at %s, %s wait to be deleted",
 			s.GetOutcome(), formatTime(s.GetCollected()), units.Bytes(s.GetReclaimable()))
 	}
-	if n := s.GetFindings(); n > 0 {
+	return out
+}
+
+func storeProblems(status *adminv1.GetStatusResponse) (out Lines) {
+	s := status.GetStore()
+	explained := slices.ContainsFunc(causesOf(status.GetJobs()), func(p JobProblem) bool {
+		return p.Resource == "store" || p.Resource == "cluster"
+	})
+	if s.GetKnown() && !s.GetOwned() && !explained {
+		out.add("problem", "garbage collection is stopped: %s", s.GetProblem())
+	}
+	named := slices.ContainsFunc(JobProblems(status.GetJobs()), func(p JobProblem) bool { return p.ID == "bucket-settings" })
+	if n := s.GetFindings(); n > 0 && !named {
 		out.add("problem", "%d bucket settings conflict with the registry: see `pontoon gc status`", n)
 	}
 	return out

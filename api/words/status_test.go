@@ -49,3 +49,9 @@ func TestElectionsSummarizesCountAndCauses(t *testing.T) {
 		}
 	}
 }
+
+func TestANodeThatHasNotStartedMayBeAMember(t *testing.T) {
+	if got := Tolerance(&adminv1.ClusterStatus{}); !strings.HasPrefix(got, "unknown") {
+		t.Errorf("got %q", got)
+	}
+}

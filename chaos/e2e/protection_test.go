@@ -1,7 +1,10 @@
 package e2e
 
 import (
+	"errors"
+	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
@@ -42,4 +45,79 @@ func TestBackupsInTheDataDirectoryProtectNothing(t *testing.T) {
 	}
 	n := harness.NewCluster(t, harness.NewDirectory(t), options).Nodes[0]
 	expectOutput(t, n, "storage verify", 0, "inside cluster.datadir", "at risk   loss of all disks", "there is no replica")
+}
+
+func TestAReplicaThatSharesThePrimaryStorageProtectsNothing(t *testing.T) {
+	t.Parallel()
+	for _, host := range []string{"127.0.0.1", "localhost"} {
+		b := harness.NewBucket(t)
+		replica := strings.Replace(harness.ReplicaYAML(b), "127.0.0.1", host, 1)
+		options := harness.Options{InitialNodes: 1, NoBalancer: true, ExtraYAML: replica}
+		options.BeforeStart = func(d *harness.Cluster) {
+			d.Nodes[0].EditConfig("replica:\n  s3:\n", "replica:\n  s3:\n    rootdirectory: /replica\n")
+			d.Nodes[0].EditConfig(b.YAML(), b.YAML()+"    rootdirectory: /primary\n")
+		}
+		n := harness.NewCluster(t, b, options).Nodes[0]
+		n.WaitForOutput("at risk   loss of the bucket: the replica is in the bucket", "status")
+	}
+}
+
+func TestEveryNodeMustSeeTheBackupDirectory(t *testing.T) {
+	t.Parallel()
+	shared := t.TempDir()
+	d := harness.NewCluster(t, harness.NewDirectory(t), harness.Options{NoBalancer: true, ExtraYAML: "backup: {directory: " + shared + "}\n"})
+	leader, followers := d.Roles()
+	leader.WaitForOutput("survives  loss of all disks", "status")
+	followers[0].Proc.Kill()
+	followers[0].EditConfig(shared, t.TempDir())
+	followers[0].Start()
+	leader.WaitForOutput("at risk   loss of all disks: the nodes do not share backup.directory", "status")
+}
+
+func TestADeletedBucketIsOneProblemThatNamesTheRefill(t *testing.T) {
+	t.Parallel()
+	b := harness.NewBucket(t)
+	d := harness.NewCluster(t, b, harness.Options{NoBalancer: true, ExtraYAML: harness.ReplicaYAML(harness.NewBucket(t))})
+	n := d.Nodes[0]
+	pushLayer(t, n, "v1", 1000)
+	n.WaitForOutput("survives  loss of the bucket", "status")
+	harness.Must(t, os.Rename(filepath.Join(b.Root, b.Name), filepath.Join(b.Root, "deleted")))
+	n.WaitForOutput("store-identity", "status")
+	harness.Eventually(t, harness.SettleTimeout, "one problem names the refill", func() error {
+		out := n.MustCLI("status")
+		isClear := strings.Contains(out, "#refill-an-emptied-store") && strings.Contains(out, "survives  loss of the bucket")
+		if strings.Count(out, "\nproblem") != 1 || !isClear {
+			return errors.New(out)
+		}
+		return nil
+	})
+}
+
+func TestACorruptStateFileNamesTheRecovery(t *testing.T) {
+	t.Parallel()
+	d := harness.NewCluster(t, harness.NewDirectory(t), harness.Options{InitialNodes: 1, NoBalancer: true})
+	n := d.Nodes[0]
+	pushLayer(t, n, "v1", 1000)
+	harness.Must(t, n.Proc.Terminate(harness.SettleTimeout))
+	n.Start() // The start writes the state's log to a table.
+	n.WaitReady()
+	n.Proc.Kill()
+	for _, file := range filesBelow(t, filepath.Join(d.DataDir, n.Name, "state*/*.sst")) {
+		content, err := os.ReadFile(file)
+		harness.Must(t, err)
+		content[1]++
+		harness.Must(t, os.WriteFile(file, content, 0o600))
+	}
+	n.StartAllowingExit()
+	harness.Must(t, n.WaitForLog(t.Context(), 0, "let the node join as a new node", harness.SettleTimeout))
+}
+
+func TestRegionsThatDifferInCaseAreOneRegion(t *testing.T) {
+	t.Parallel()
+	options := harness.Options{NoBalancer: true, BeforeStart: func(d *harness.Cluster) {
+		for i, region := range []string{"frankfurt", "Frankfurt", "paris"} {
+			d.Nodes[i].EditConfig("cluster:\n", "cluster:\n  region: "+region+"\n")
+		}
+	}}
+	harness.NewCluster(t, harness.NewDirectory(t), options).Nodes[0].WaitForOutput("no quorum without frankfurt;", "status")
 }

@@ -29,7 +29,7 @@ func (k *Keeper) report(ctx context.Context, step string, err error, next time.T
 		return
 	}
 	if errors.Is(err, crypt.ErrNoKey) {
-		err = health.Advise(err, keyAdvice)
+		err = health.Identify(health.Advise(err, keyAdvice), "wrong-key", "")
 	}
 	health.Done(ctx, err, next)
 	k.mu.Lock()

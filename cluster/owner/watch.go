@@ -142,10 +142,11 @@ func (w *Watch) SetStore(store Store) { w.store.Store(&store) }
 // Run checks the store periodically until ctx is canceled.
 func (w *Watch) Run(ctx context.Context) error {
 	health.Watch(ctx, func(ctx context.Context) error {
+		wrong := health.Identify(w.Right(), "same-store", "")
 		if w.isOutdated(ctx) { // The newer state may have deleted layers.
-			return w.Right()
+			return wrong
 		}
-		return errors.Join(w.Right(), w.Complete())
+		return errors.Join(wrong, health.Identify(w.Complete(), "layers-missing", ""))
 	})
 	health.Schedule(ctx, time.Time{}, time.Time{}) // The node may have to join a cluster first.
 	for first, failed := true, false; ; {

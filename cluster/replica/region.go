@@ -219,7 +219,7 @@ func storeError(region string, err error) error {
 	if err == nil {
 		return nil
 	}
-	return fmt.Errorf("the store of region %s: %w", region, err)
+	return health.Identify(fmt.Errorf("the store of region %s: %w", region, err), "region-store", "region/"+region)
 }
 
 // RegionStats holds one node's counters.

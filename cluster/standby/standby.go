@@ -231,8 +231,8 @@ func (s *Standby) checkSecret(m replica.Marker) error {
 	if m.Secret == "" || slices.Contains(s.cfg.SecretIDs, m.Secret) {
 		return nil
 	}
-	return withAdvice("this node lacks the cluster secret of the primary site, so a failover would lose webhooks and the passwords of "+
-		"remotes, and change the CA", "copy cluster.secretfile from there")
+	return withAdvice("this node lacks the cluster secret of the primary site, so local users cannot log in, and a failover would lose "+
+		"webhooks and the passwords of users and remotes, and change the CA", "copy cluster.secretfile from there")
 }
 
 // update reads the marker, and brings the state to its position.

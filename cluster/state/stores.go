@@ -108,10 +108,21 @@ func Open(dataDir string, o kv.Options) (*Stores, error) {
 	return s, nil
 }
 
+var errDamaged = errors.New("it is damaged")
+
+// ExplainDamage adds recovery instructions to an error that a corrupt file of an open store has caused. It does not change other
+// errors, nor that of a missing file, whose volume may only be unmounted.
+func ExplainDamage(err error) error {
+	if !kv.IsDamage(err) || errors.Is(err, errDamaged) || errors.Is(err, os.ErrNotExist) {
+		return err
+	}
+	return fmt.Errorf("read the state in cluster.datadir: %w", withRecoveryAdvice(err))
+}
+
 // withRecoveryAdvice adds recovery instructions to an error that indicates a corrupt store.
 func withRecoveryAdvice(err error) error {
 	if kv.IsDamage(err) {
-		return fmt.Errorf("it is damaged: %w; %s", err, disk.StartAnew)
+		return fmt.Errorf("%w: %w; %s", errDamaged, err, disk.StartAnew)
 	}
 	return err
 }

@@ -345,7 +345,8 @@ func clusterKeys(c *Config, h Host) []key {
 		{path: "cluster.node", into: text{&n.NodeName, label}, def: labelOf(h.Name),
 			doc: "Name of this node in commands, logs and status output. Default: the host name."},
 		{path: "cluster.region", into: text{&n.Region, optional(label)},
-			doc: "Region or zone of this node. If every node has one, voters are placed so that no region has a majority."},
+			doc: "Region or zone of this node. If every node has one, voters are placed so that no region has a majority. " +
+				"The placement ignores case."},
 		{path: "cluster.id", into: text{&n.ID, nil}, doc: "If set, the node joins only the cluster with this ID."},
 		{path: "cluster.join", into: list{&n.Join, hostPortOptional},
 			doc: "Gossip addresses of the nodes to join. The list can include this node. The default port is 7946."},

@@ -82,6 +82,25 @@ func (c StorageConfig) SameBucket(other StorageConfig) bool {
 	return c.IsBucket() && other.IsBucket() && whole(c) == whole(other)
 }
 
+// AliasOf returns the location of other at the endpoint of c. possible is true if they are different parts of buckets of one name.
+func (c StorageConfig) AliasOf(other StorageConfig) (alias StorageConfig, possible bool) {
+	if !c.IsBucket() || !other.IsBucket() {
+		return c, false
+	}
+	ours, theirs := c.fields(), other.fields()
+	return c.At(*theirs.name, *theirs.root), *ours.name == *theirs.name && *ours.root != *theirs.root
+}
+
+// SameFileSystem reports whether c is a local directory on the file system of path. A directory that is declared as shared is not
+// compared, because one mount can span several volumes of a server.
+func (c StorageConfig) SameFileSystem(path string) bool {
+	if c.IsBucket() || c.Filesystem.Shared {
+		return false
+	}
+	device := deviceOf(path)
+	return device != 0 && device == deviceOf(c.Filesystem.RootDirectory)
+}
+
 // Place returns a string that identifies the bucket or directory. It is recorded in the metadata. A bucket of Google Cloud
 // Storage has the same Place with the drivers s3 and gcs.
 func (c StorageConfig) Place() string {

@@ -220,6 +220,14 @@ groups:
           summary: "The background job {{ $labels.name }} has a problem: run `pontoon status`."
           description: "A background job fails, or is overdue and makes no progress."
           runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/docs/admin/health.md#fix-a-failing-job
+      - alert: PontoonBucketLosesData
+        expr: max by (job) (registry_gc_bucket_findings_grave{job=~"pontoon.*"}) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "A setting of the bucket can destroy data: run `pontoon gc status`."
+          description: "A lifecycle rule or another setting of the primary bucket can destroy layers, uploads or backups."
+          runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/docs/admin/health.md#check-data-protection
       # A failed step is retried within 10 minutes. A single failure leaves the window before the alert fires.
       - alert: PontoonBackupFails
         expr: sum by (job) (increase(pontoon_backup_errors_total{job=~"pontoon.*", step!="log"}[15m])) > 0

@@ -545,6 +545,16 @@ tests:
         exp_samples:
           - {labels: '{alertname="PontoonJobFails", severity="warning", job="pontoon", name="backup"}', value: 1}
 
+  - name: a lifecycle rule that deletes layers
+    interval: 1m
+    input_series:
+      - {series: 'registry_gc_bucket_findings_grave{job="pontoon", instance="1"}', values: 1x6}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 5m
+        exp_samples:
+          - {labels: '{alertname="PontoonBucketLosesData", severity="warning", job="pontoon"}', value: 1}
+
   - name: an unusable regional store, and single copies except during the first fill
     interval: 1m
     input_series:

@@ -25,7 +25,7 @@ var (
 const collectionTime = 7 * time.Second
 
 // TestPairsOfMistakes applies pairs of operator mistakes to three nodes with a replica, a standby and encrypted backups, and then
-// follows the advice that Pontoon prints. It checks four rules:
+// follows the advice that Pontoon prints. It checks five rules:
 //
 //   - M1: Pontoon deletes no acknowledged image.
 //   - M2: whenever the status says that a loss is survivable, causing that loss and restoring proves it.
@@ -33,6 +33,7 @@ const collectionTime = 7 * time.Second
 //     mistakes destroyed all copies.
 //   - M4: production accepts pushes, unless a mistake has taken away its store or its newest state. It serves no image that was
 //     pushed to a copy of the cluster.
+//   - M5: after a single mistake, the status prints at most three problems, and the first leads to the right procedure.
 //
 // Silent damage cannot be known before a verification, so `pontoon storage verify` stands in for the schedule after such damage.
 // Pontoon must notice every other mistake by itself, within noticeTime.
@@ -136,7 +137,9 @@ func runPair(t *testing.T, seed uint64, pair string, lossesBefore []string) {
 	r.pushToProduction(1)
 	r.checkNothingDeleted()
 	r.verifyAfterDamage()
+	r.checkProblems()
 	r.proveClaims()
+	r.checkProblems() // More jobs may have failed by now.
 	if !r.needsOperator() {
 		r.waitSurvivable()
 	}

@@ -66,7 +66,7 @@ func newStatus(a *app) *cobra.Command {
 	cmd.Flags().Var(newDurationFlag(&goal.wait, 0), "wait", "how long to wait until the node is ready and --tolerance is met")
 	cmd.Flags().IntVar(&goal.tolerance, "tolerance", 0,
 		"number of further node failures that the cluster must tolerate (default: not checked)")
-	cmd.Flags().BoolVar(&listJobs, "jobs", false, "also list every background job, with its last success and next run")
+	cmd.Flags().BoolVar(&listJobs, "jobs", false, "also list every background job, with its last success, next run and errors")
 	return cmd
 }
 
@@ -93,6 +93,8 @@ func (g statusGoal) failedToleranceCheck(s *adminv1.GetStatusResponse) *adminv1.
 			unhealthy = append(unhealthy, member+": "+words.Silence(m))
 		case (m.GetVoter() && m.GetLastContact() == nil) || m.GetLastContact().AsDuration() > maxLeaderSilence:
 			unhealthy = append(unhealthy, member+" has no contact with the leader")
+		case m.GetVoter() && m.GetWriteProblem() != "":
+			unhealthy = append(unhealthy, member+" "+m.GetWriteProblem())
 		case !m.GetVoter():
 			nonVoters = append(nonVoters, member)
 		}
@@ -163,4 +165,9 @@ func (a *app) writeJobs(w io.Writer, jobs []*adminv1.JobHealth) {
 		rows = append(rows, []string{job.GetName(), job.GetNode(), state, last, due, job.GetDescription()})
 	}
 	a.writeTable(w, "JOB\tNODE\tSTATE\tLAST SUCCESS\tNEXT DUE\tDESCRIPTION", rows)
+	for _, job := range jobs {
+		for _, p := range job.GetProblems() {
+			_, _ = fmt.Fprintf(w, "%s on %s: %s\n", job.GetName(), job.GetNode(), p.GetMessage())
+		}
+	}
 }

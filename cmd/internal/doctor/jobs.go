@@ -33,6 +33,9 @@ func (all findings) withJobs(list []*adminv1.JobHealth) findings {
 			found = true
 			out[i] = proto.CloneOf(out[i])
 			out[i].Text = strings.TrimSuffix(strings.TrimSuffix(out[i].GetText(), suffix), ": "+p.Advice) + suffix
+			if p.Procedure != "" && jobLevel(p.Jobs[1:]) == LevelProblem { // The finding also stands for the consequences.
+				out[i].Level = LevelProblem
+			}
 		}
 		if !found { // not through newFinding, whose limit could cut off the advice
 			out = append(out, &adminv1.Diagnosis{Level: jobLevel(p.Jobs), Check: "job", Nodes: p.Nodes, Text: p.Message + suffix})

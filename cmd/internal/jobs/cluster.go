@@ -23,6 +23,8 @@ const callTimeout = time.Second
 type Node struct {
 	checkupv1.UnimplementedJobHealthServiceServer
 	ID, Name string
+	// Region is set if the node's store is one of several regional stores.
+	Region   string
 	Registry *health.Registry
 	// Dial returns the connection to the node with the given ID.
 	Dial func(id string) (grpc.ClientConnInterface, error)
@@ -30,10 +32,20 @@ type Node struct {
 
 // ListJobs implements JobHealthService.
 func (n Node) ListJobs(ctx context.Context, _ *checkupv1.ListJobsRequest) (*checkupv1.ListJobsResponse, error) {
-	return &checkupv1.ListJobsResponse{Jobs: Local(ctx, n.Registry, n.Name)}, nil
+	return &checkupv1.ListJobsResponse{Jobs: n.local(ctx)}, nil
 }
 
-// Collect returns the jobs of this node and of the reachable members, ordered by name and node.
+func (n Node) local(ctx context.Context) []*adminv1.JobHealth {
+	all := Local(ctx, n.Registry, n.Name)
+	for _, r := range reportsOf(all) {
+		if n.Region != "" && r.GetResource() == Store {
+			r.Resource = Region + n.Region
+		}
+	}
+	return all
+}
+
+// Collect returns the jobs of this node and of the reachable members, ordered by name and node, with their problems grouped.
 func (n Node) Collect(ctx context.Context, members []*adminv1.Member) []*adminv1.JobHealth {
 	lists, errs := make([][]*adminv1.JobHealth, len(members)), make([]error, len(members))
 	var calls sync.WaitGroup
@@ -42,7 +54,7 @@ func (n Node) Collect(ctx context.Context, members []*adminv1.Member) []*adminv1
 			calls.Go(func() { lists[i], errs[i] = n.fetch(ctx, m.GetId()) })
 		}
 	}
-	out := Local(ctx, n.Registry, n.Name)
+	out := n.local(ctx)
 	calls.Wait()
 
 	var unknown []health.Problem
@@ -62,6 +74,7 @@ func (n Node) Collect(ctx context.Context, members []*adminv1.Member) []*adminv1
 	slices.SortStableFunc(out, func(a, b *adminv1.JobHealth) int {
 		return cmp.Or(cmp.Compare(a.GetName(), b.GetName()), cmp.Compare(a.GetNode(), b.GetNode()))
 	})
+	group(out)
 	return out
 }
 

@@ -55,12 +55,15 @@ func describe(s health.Status, node string) *adminv1.JobHealth {
 		Due:         timestamp(s.Due),
 	}
 	for _, p := range s.Problems[:min(len(s.Problems), maxProblems)] {
-		out.Problems = append(out.Problems, &adminv1.JobProblem{Message: oneLine(p.Message), Advice: oneLine(cmp.Or(p.Advice, advice))})
+		out.Problems = append(out.Problems, &adminv1.JobProblem{
+			Message: oneLine(p.Message), Advice: oneLine(cmp.Or(p.Advice, advice)),
+			Id: cmp.Or(p.ID, s.Name), Resource: cmp.Or(p.Resource, resources[s.Name]),
+		})
 	}
 	if more := len(s.Problems) - maxProblems; more > 0 {
 		out.Problems = append(out.Problems, &adminv1.JobProblem{
 			Message: fmt.Sprintf("more problems are not listed (%d)", more),
-			Advice:  advice,
+			Advice:  advice, Id: s.Name, Resource: resources[s.Name],
 		})
 	}
 	return out

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/pontoon-registry/pontoon/cluster/pace"
+	"github.com/pontoon-registry/pontoon/cmd/internal/jobs"
 	"github.com/pontoon-registry/pontoon/meta"
 	"github.com/pontoon-registry/pontoon/meta/health"
 )
@@ -81,7 +82,7 @@ func (g *Guard) isComparisonDue(s *state, l Location) bool {
 func (s *state) nodeProblem() error {
 	if s.cause == "" && s.findings.Pause != "" {
 		err := fmt.Errorf("this node rejects pushes and runs no jobs, because the cluster is outdated: %s", s.findings.Pause)
-		return health.Advise(err, s.findings.Pause.Advice(s.cluster.ID))
+		return health.Advise(health.Identify(err, jobs.Outdated, jobs.Cluster), s.findings.Pause.Advice(s.cluster.ID))
 	}
 	var errs []error
 	for _, f := range s.findings.all {
@@ -136,9 +137,13 @@ func (g *Guard) problem(ctx context.Context) error {
 	case s.cause != "":
 		err := fmt.Errorf("the cluster is outdated and paused, because %s. It rejects pushes, and deletes, sends and backs up nothing. "+
 			"From %s (standby.maxage) it serves no clients", s.cause, s.since.Add(g.cfg.MaxAge).UTC().Format(time.RFC3339))
-		return health.Advise(err, s.cause.Advice(s.cluster.ID))
+		return health.Advise(health.Identify(err, jobs.Outdated, jobs.Cluster), s.cause.Advice(s.cluster.ID))
 	case s.findings.Problem != "":
-		return health.Advise(errors.New(s.findings.Problem), s.findings.Advice)
+		id := jobs.OtherCopy
+		if s.findings.Conflict == nil {
+			id = jobs.Recovered
+		}
+		return health.Advise(health.Identify(errors.New(s.findings.Problem), id, jobs.Cluster), s.findings.Advice)
 	}
 	return nil
 }

@@ -100,10 +100,21 @@ func decide(s scale, status *adminv1.GetStatusResponse) step {
 		return step{reason: leavesFirst.GetName() + " is being scaled down and must leave first"}
 	case selfOrdinal > 0:
 		return step{action: leave, reason: fmt.Sprintf("the node leaves: %s has %d replicas", s.set, s.replicas)}
-	case self.GetVoter() && tolerance == 0:
+	case self.GetVoter() && tolerance == 0 && !isDispensable(self, status):
 		return step{reason: "the other nodes have no quorum without this node"}
 	}
 	// If the node may have to leave, keep trying to read the replica count for a while.
 	uncertain := s.replicas == unknownReplicas && mayHaveToLeave(s.set, status)
 	return step{action: stop, reason: "the other nodes have a quorum without this node", uncertain: uncertain}
+}
+
+// isDispensable reports whether self cannot accept writes, and the other voters have a quorum. Waiting would then only delay its repair.
+func isDispensable(self *adminv1.Member, status *adminv1.GetStatusResponse) bool {
+	var others int32
+	for _, m := range status.GetMembers() {
+		if m != self && m.GetVoter() && m.GetLastContact() != nil && m.GetLastContact().AsDuration() <= maxLeaderSilence {
+			others++
+		}
+	}
+	return self.GetWriteProblem() != "" && others > status.GetCluster().GetVoters()/2
 }

@@ -174,3 +174,13 @@ type stoppedNode struct{ Node }
 func (stoppedNode) GetStatus(context.Context, *adminv1.GetStatusRequest) (*adminv1.GetStatusResponse, error) {
 	return nil, errors.New("no socket")
 }
+
+func TestANodeThatCannotWriteWaitsOnlyForAQuorum(t *testing.T) {
+	for members, stops := range map[string]bool{"vvv": true, "dvv": false} {
+		status := statusOf(members, 2, 0)
+		status.Cluster.Voters, status.Members[2].WriteProblem = 3, "has too little disk space"
+		if got := decide(scale{"p", 3}, status); (got.action == stop) != stops {
+			t.Errorf("%s: got %+v", members, got)
+		}
+	}
+}

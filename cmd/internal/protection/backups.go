@@ -135,13 +135,20 @@ func (j *Job) replaceBackup(ctx context.Context, a *attempt) error {
 }
 
 func (j *Job) copyBackup(ctx context.Context, a *attempt) error {
-	from := j.cfg.Primary
-	if a.site == from {
-		from = j.cfg.Replica
+	sources := []*Site{j.cfg.Primary, j.cfg.Replica}
+	if a.site.Region != "" {
+		sources = j.cfg.Regions
 	}
-	if from == nil {
-		return errors.New("there is no replica")
+	err := errors.New("there is no other site")
+	for _, from := range sources {
+		if err != nil && from != nil && from != a.site && from.Archive != nil {
+			err = j.copyBackupFrom(ctx, from, a)
+		}
 	}
+	return err
+}
+
+func (j *Job) copyBackupFrom(ctx context.Context, from *Site, a *attempt) error {
 	if err := errors.Join(from.Owns(ctx), a.site.Owns(ctx)); err != nil {
 		return err
 	}

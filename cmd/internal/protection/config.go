@@ -34,6 +34,11 @@ type Config struct {
 	Keys    crypt.Keys
 	// Primary is nil if backups are off. Replica is nil without a replica.
 	Primary, Replica *Site
+	// Regions has the regional stores. StoresChanged reports whether that list is outdated, which ends Job.Run. It may be nil.
+	Regions       []*Site
+	StoresChanged func(context.Context) bool
+	// SecretAtRisk reports whether a restore needs a cluster secret that is only in the data directory. It may be nil.
+	SecretAtRisk func(context.Context) bool
 	// PrimaryName is the name of Primary's store in messages. The default is "the primary store".
 	PrimaryName string
 	Logger      *slog.Logger
@@ -43,12 +48,16 @@ type Config struct {
 type Site struct {
 	// Location identifies the store and the backup location.
 	Location string
-	// Archive holds the backups as they are stored.
+	// Region is empty unless the site is in Config.Regions.
+	Region string
+	// Archive holds the backups as they are stored. If Archive, Source or Inspect is nil, the site lacks the respective check.
 	Archive blobs.Archive
 	// Source returns the store that holds the layers with the given store name.
 	Source func(name string) (blobs.Source, error)
-	// Awaits reports whether a layer has yet to arrive from another region. It may be nil.
-	Awaits func(*meta.View, *metav1.Blob) bool
+	// Inspect returns an error if a setting of the store will destroy data.
+	Inspect func(context.Context) (Placement, error)
+	// Skips reports whether a layer is not expected here, for example because it has yet to arrive from another region. It may be nil.
+	Skips func(*meta.View, *metav1.Blob) bool
 	// Directory is the path of a backup directory that holds no store, and so has no ownership marker. Otherwise it is empty.
 	Directory string
 	// InDataDir is true if the store or the backups would be lost with the data directory.
@@ -60,6 +69,15 @@ type Site struct {
 	Owns func(context.Context) error
 	// Lag returns the period whose changes the site lacks, or a known reason not to rely on the site. It sends no request.
 	Lag func(context.Context) (time.Duration, error)
+}
+
+// Placement says which storage a site shares, and would be lost with.
+type Placement struct{ OnDataDisk, WithPrimary bool }
+
+func (s *Site) skips(v *meta.View, blob *metav1.Blob) bool { return s.Skips != nil && s.Skips(v, blob) }
+
+func (c *Config) storesChanged(ctx context.Context) bool {
+	return c.StoresChanged != nil && c.StoresChanged(ctx)
 }
 
 // ErrPending means that a site is still receiving its first backup or its layers.

@@ -32,7 +32,7 @@ func TestCost(t *testing.T) {
 		f.lead()
 		f.await(all)
 		objects := int64(len(f.backups(f.second, "")))
-		want := cost{layerGets: 100, layerBytes: 100 * size, heads: 156, backupGets: objects, lists: 5}
+		want := cost{layerGets: 256, layerBytes: 100*size + 156, heads: 156, backupGets: objects, lists: 5}
 		expect("verification", want, func() { f.verify(0) })
 
 		time.Sleep(probeInterval * 3 / 2)
@@ -72,7 +72,7 @@ func BenchmarkVerification(b *testing.B) {
 	})
 	b.Run("verify", func(b *testing.B) {
 		j := New(f.cfg)
-		known, err := j.readFacts(ctx)
+		known, err := j.cfg.readFacts(ctx)
 		must(b, err)
 		for b.Loop() {
 			must(b, j.verifyBackup(ctx, &attempt{facts: known, site: f.cfg.Primary}))

@@ -1,7 +1,8 @@
 // Package protection implements the leader job that verifies backups and stores, and reports which losses the registry would survive.
 //
-// The primary site and the replica have two checks each. One restores the latest backup into a scratch state, and the other reads a
-// sample of the layers. Between verifications, a probe of a few requests checks that the verified data still exists.
+// The primary site, the replica and each regional store have three checks. They restore the latest backup into a scratch state, read
+// a sample of the layers, and inspect the settings. Between verifications, a probe of a few requests checks that the verified data
+// still exists. A check has passed, has failed, or has no current result.
 //
 // # Guarantees
 //
@@ -15,5 +16,5 @@
 //
 //   - Changed bytes and single missing objects are noticed only by a verification, and among layers only within the sample.
 //   - No probe runs during a verification.
-//   - Older backups, the offline key and the cluster secret are not checked, nor whether two locations share hardware.
+//   - Older backups, the offline key and copies of the cluster secret are not checked, nor whether two buckets share hardware.
 package protection

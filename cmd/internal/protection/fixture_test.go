@@ -83,8 +83,10 @@ type store struct {
 	archive *mem.Archive
 	// unmounted makes Site.Open fail, and hung blocks listings.
 	unmounted, hung atomic.Bool
-	mu              sync.Mutex // guards cost
-	cost            cost
+	// archived holds the keys that have a size, but cannot be read.
+	archived sync.Map
+	mu       sync.Mutex // guards cost
+	cost     cost
 }
 
 func newStore() *store { return &store{Store: mem.New(0), archive: mem.New(0).Archive()} }
@@ -104,6 +106,9 @@ func (s *store) spent() (c cost) {
 }
 
 func (s *store) Open(ctx context.Context, key string, offset, length int64) (io.ReadCloser, error) {
+	if _, archived := s.archived.Load(meta.ReplicaKey(key)); archived {
+		return nil, errors.New("the object is archived")
+	}
 	s.count(&s.cost.layerGets, 1)
 	s.count(&s.cost.layerBytes, length)
 	return s.Store.Open(ctx, meta.ReplicaKey(key), offset, length)

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/pontoon-registry/pontoon/cluster/pace"
+	"github.com/pontoon-registry/pontoon/cmd/internal/jobs"
 	"github.com/pontoon-registry/pontoon/meta"
 	"github.com/pontoon-registry/pontoon/meta/health"
 )
@@ -39,10 +40,12 @@ type Job struct {
 	requested time.Time
 }
 
-// check is the verification of either the backups or the layers of a site.
+// check is the verification of the backups, the layers or the settings of a site.
 type check struct {
 	// name identifies the check in messages and in the stored results.
 	name, advice string
+	// id and resource are those of the JobProblem for a failure.
+	id, resource string
 	site         *Site
 	// verify starts repairs if it fails. probe returns errChanged if a verification is necessary.
 	verify, probe func(context.Context, *attempt) error
@@ -59,6 +62,9 @@ type checkState struct {
 	// answered is the last request that the check has finished, and found is the problem that it has found then.
 	answered time.Time
 	found    string
+	// placement is the result of Site.Inspect at the time inspected.
+	placement Placement
+	inspected time.Time
 }
 
 // attempt is one run of a check. It changes a copy of the check's state.
@@ -76,21 +82,39 @@ var errChanged = errors.New("verified data has vanished")
 func New(cfg Config) *Job {
 	j := &Job{cfg: cfg, publicKeys: publicKeys(cfg.Keys)}
 	j.inventory.cfg = &j.cfg
-	add := func(s *Site, backups, layers string) {
-		if s == nil {
-			return
-		}
-		initial := checkState{blocked: ErrPending}
-		j.checks = append(j.checks,
-			&check{backups, backupAdvice, s, j.verifyBackup, j.probeBackup, initial},
-			&check{layers, layerAdvice, s, j.verifyLayers, j.probeLayers, initial})
+	j.addChecks(cfg.Primary, "the latest backup", cmp.Or(cfg.PrimaryName, "the primary store"), "the bucket settings")
+	j.addChecks(cfg.Replica, "the replica's backup", "the replica's layers", "the replica's bucket settings")
+	for _, s := range cfg.Regions {
+		j.addChecks(s, "the backup in region "+s.Region, "the layers in region "+s.Region, "the bucket settings in region "+s.Region)
 	}
-	add(cfg.Primary, "the latest backup", cmp.Or(cfg.PrimaryName, "the primary store"))
-	add(cfg.Replica, "the replica's backup", "the replica's layers")
 	return j
 }
 
-// Run runs the checks that are due until ctx is canceled, which must happen when this node loses leadership.
+// addChecks adds the checks of a site under the given names.
+func (j *Job) addChecks(s *Site, backups, layers, settings string) {
+	if s == nil {
+		return
+	}
+	store, archive := jobs.Store, jobs.Backups
+	if s == j.cfg.Replica {
+		store, archive = jobs.Replica, jobs.Replica
+	} else if s.Region != "" {
+		store, archive = jobs.Region+s.Region, jobs.Region+s.Region
+	}
+	initial := checkState{blocked: ErrPending}
+	if s.Archive != nil {
+		j.checks = append(j.checks, &check{backups, backupAdvice, "", archive, s, j.verifyBackup, j.probeBackup, initial})
+	}
+	if s.Source != nil {
+		j.checks = append(j.checks, &check{layers, layerAdvice, "", store, s, j.verifyLayers, j.probeLayers, initial})
+	}
+	if s.Inspect != nil {
+		j.checks = append(j.checks, &check{settings, settingsAdvice, "bucket-settings", store, s, verifySettings, probeSettings, initial})
+	}
+}
+
+// Run runs the checks that are due until ctx is canceled, which must happen when this node loses leadership, or until
+// the stores change.
 func (j *Job) Run(ctx context.Context) error {
 	if err := j.load(ctx); err != nil {
 		return err
@@ -101,7 +125,7 @@ func (j *Job) Run(ctx context.Context) error {
 			return err
 		}
 		j.reportSchedule(ctx)
-		if !pace.Wait(ctx, pollInterval) {
+		if !pace.Wait(ctx, pollInterval) || j.cfg.storesChanged(ctx) {
 			return nil
 		}
 	}
@@ -122,7 +146,7 @@ func (j *Job) step(ctx context.Context) error {
 		if !due && !c.answered.Before(requested) {
 			continue
 		}
-		f, err := j.readFacts(ctx)
+		f, err := j.cfg.readFacts(ctx)
 		if err != nil {
 			return err
 		}
@@ -178,7 +202,7 @@ func open(ctx context.Context, s *Site, f facts) (through uint64, err error) {
 	if f.paused {
 		return 0, errPaused
 	}
-	if f.latest == nil {
+	if f.latest == nil && s.Archive != nil {
 		return 0, fmt.Errorf("%w: waiting for the first backup", ErrPending)
 	}
 	return s.Open(ctx)
@@ -256,7 +280,7 @@ func (j *Job) problems(context.Context) error {
 	var all []error
 	for _, c := range j.checks {
 		if c.blocked == nil {
-			all = append(all, health.Advise(c.failure(), c.advice))
+			all = append(all, health.Identify(health.Advise(c.failure(), c.advice), c.id, c.resource))
 		}
 	}
 	return errors.Join(all...)

@@ -251,7 +251,7 @@ func TestANodeWithoutASpareNeedsTheBackup(t *testing.T) {
 		shared, disks, want bool
 	}{{1, true, false, true}, {1, false, false, false}, {0, true, false, false}, {0, true, true, true}} {
 		p := &adminv1.Protection{Losses: []*adminv1.Loss{{Kind: lossOfDisks, Survivable: c.disks}}}
-		AddNodeLoss(p, c.tolerance, c.shared)
+		AddNodeLoss(p, nil, c.tolerance, c.shared)
 		if p.GetLosses()[0].GetSurvivable() != c.want {
 			t.Errorf("%+v: got %v", c, p)
 		}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"math/rand/v2"
 	"slices"
 
@@ -34,8 +35,8 @@ func (j *Job) probeLayers(ctx context.Context, a *attempt) error {
 	if err != nil {
 		return err
 	}
-	bad, err := j.firstBad(ctx, a, sample, 0)
-	if bad != nil {
+	bad, err := j.firstBad(ctx, a, sample, 0, checkSize)
+	if bad != nil && bad.fault != paced.Intact {
 		a.result.Suspect = bad.Digest.Bytes()
 		return fmt.Errorf("%w: %w", errChanged, err)
 	}
@@ -62,11 +63,14 @@ func (j *Job) verifyLayers(ctx context.Context, a *attempt) error {
 	sample = sample[:min(len(sample), j.cfg.Layers)]
 	shuffle(sample[min(1, len(sample)):]) // Old and new layers share the limit on bytes.
 	a.probed = copied
-	bad, err := j.firstBad(ctx, a, sample, j.cfg.Bytes)
+	bad, err := j.firstBad(ctx, a, sample, j.cfg.Bytes, checkReadable)
 	if bad == nil {
 		return err
 	}
 	a.result.Suspect = bad.Digest.Bytes()
+	if errors.Is(err, blobs.ErrUnavailable) {
+		return err
+	}
 	return errors.Join(err, j.repairLayers(ctx, a, bad))
 }
 
@@ -97,8 +101,7 @@ func (j *Job) sample(ctx context.Context, a *attempt, first []meta.Digest, n int
 			if err != nil {
 				return err
 			}
-			awaited := a.site.Awaits != nil && a.site.Awaits(v, blob)
-			if blob != nil && !blob.GetLost() && !awaited && !skip[blob.GetKey()] {
+			if blob != nil && !blob.GetLost() && !a.site.skips(v, blob) && !skip[blob.GetKey()] {
 				skip[blob.GetKey()] = true
 				sample = append(sample, meta.ScrubLayer{Digest: d, Blob: blob})
 			}
@@ -140,15 +143,19 @@ func randomLayers(v *meta.View, n int) (digests []meta.Digest, err error) {
 	return digests, nil
 }
 
-// badLayer is a layer that is missing or damaged.
+// badLayer is a layer that is missing, damaged or unreadable.
 type badLayer struct {
 	meta.ScrubLayer
+	// fault is paced.Intact if the layer could not be read.
 	fault paced.Fault
 }
 
-// firstBad returns an error for the first layer that is not intact, and also the layer unless it could not be read. It hashes up to
-// budget bytes, and checks only the size of the layers that do not fit.
-func (j *Job) firstBad(ctx context.Context, a *attempt, sample []meta.ScrubLayer, budget int64) (*badLayer, error) {
+// layerCheck checks a layer without hashing it.
+type layerCheck func(context.Context, blobs.Source, paced.Layer) (paced.Fault, error)
+
+// firstBad returns the first layer that is not known to be intact, with an error. It hashes up to budget bytes, and applies quick to
+// the layers that do not fit.
+func (j *Job) firstBad(ctx context.Context, a *attempt, sample []meta.ScrubLayer, budget int64, quick layerCheck) (*badLayer, error) {
 	reader := paced.NewReader(j.cfg.BytesPerSecond)
 	for _, l := range sample {
 		source, err := a.site.Source(l.GetStore())
@@ -165,15 +172,15 @@ func (j *Job) firstBad(ctx context.Context, a *attempt, sample []meta.ScrubLayer
 			budget -= stored.Size
 			fault, err = reader.Check(ctx, source, stored)
 		} else {
-			fault, err = checkSize(ctx, source, stored)
+			fault, err = quick(ctx, source, stored)
 		}
 		if err != nil {
-			return nil, fmt.Errorf("read layer %s: %w", l.Digest, err)
+			return &badLayer{l, paced.Intact}, fmt.Errorf("read layer %s: %w", l.Digest, err)
 		}
 		if fault == paced.Intact {
 			continue
 		}
-		needed, err := j.isNeeded(ctx, l)
+		needed, err := j.isNeeded(ctx, a.site, l)
 		if err != nil {
 			return nil, err
 		}
@@ -195,11 +202,24 @@ func checkSize(ctx context.Context, source blobs.Source, l paced.Layer) (paced.F
 	return paced.Intact, err
 }
 
+// checkReadable also reads the last byte, because an archived object, or one whose encryption key is gone, still has its size.
+func checkReadable(ctx context.Context, source blobs.Source, l paced.Layer) (paced.Fault, error) {
+	if fault, err := checkSize(ctx, source, l); err != nil || fault != paced.Intact {
+		return fault, err
+	}
+	body, err := source.Open(ctx, l.Key, l.Size-1, 1)
+	if err != nil {
+		return paced.Intact, err
+	}
+	_, err = io.CopyN(io.Discard, body, 1)
+	return paced.Intact, errors.Join(err, body.Close())
+}
+
 // isNeeded reports whether a restore would need the layer under its key. It may have been collected or moved since it was sampled.
-func (j *Job) isNeeded(ctx context.Context, l meta.ScrubLayer) (needed bool, err error) {
+func (j *Job) isNeeded(ctx context.Context, s *Site, l meta.ScrubLayer) (needed bool, err error) {
 	err = j.cfg.view(ctx, func(v *meta.View) error {
 		blob, err := v.StoredBlob(l.Digest)
-		if err != nil || blob.GetKey() != l.GetKey() || blob.GetLost() {
+		if err != nil || blob.GetKey() != l.GetKey() || blob.GetLost() || s.skips(v, blob) {
 			return err
 		}
 		repositories, err := v.NeededBy(l.Digest, 1)
@@ -215,7 +235,7 @@ func (j *Job) repairLayers(ctx context.Context, a *attempt, bad *badLayer) error
 	if _, err := a.site.Open(ctx); err != nil { // The store may have been unmounted in the meantime.
 		return err
 	}
-	if a.site == j.cfg.Replica {
+	if a.site == j.cfg.Replica && bad.fault != paced.Intact {
 		note := &metav1.NoteReplica{Id: a.replica.GetId(), Missing: []*metav1.ReplicaCopy{{Store: bad.GetStore(), Key: bad.GetKey()}}}
 		if bad.fault == paced.Missing {
 			note.ComparedThrough = beforeAllKeys

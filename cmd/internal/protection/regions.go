@@ -25,7 +25,8 @@ func AddRegionLoss(p *adminv1.Protection, members []*adminv1.Member, sharedStore
 func regionLoss(members []*adminv1.Member, sharedStore bool) *adminv1.Loss {
 	regions := map[string][]string{}
 	for _, m := range members {
-		regions[m.GetRegion()] = append(regions[m.GetRegion()], m.GetName())
+		region := strings.ToLower(m.GetRegion())
+		regions[region] = append(regions[region], m.GetName())
 	}
 	if len(regions) < 2 {
 		return nil
@@ -56,8 +57,7 @@ func hasQuorumWithout(members []*adminv1.Member, region string) bool {
 			continue
 		}
 		voters++
-		healthy := m.GetLastContact() != nil && m.GetLastContact().AsDuration() < maxLeaderSilence
-		if healthy && m.GetRegion() != region {
+		if isHealthy(m) && !strings.EqualFold(m.GetRegion(), region) {
 			left++
 		}
 	}

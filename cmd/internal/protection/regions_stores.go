@@ -209,6 +209,13 @@ func (r Regions) storeLoss() *adminv1.Loss {
 // ownBackups is true if the backups are in one location instead of every store.
 func (r Regions) AddLosses(p *adminv1.Protection, members []*adminv1.Member, ownBackups bool) {
 	store := r.storeLoss()
+	for _, verified := range p.GetLosses() {
+		if verified.GetDetail() == noReplica {
+			store = worse(store, notChecked("the leader has not verified the regional stores", "wait, or upgrade all nodes"))
+		} else if verified.GetKind() == lossOfBucket {
+			store = worse(store, verified)
+		}
+	}
 	region := regionLoss(members, true)
 	if region == nil {
 		region = &adminv1.Loss{Detail: "all nodes are in one region", Advice: "run nodes in three regions"}

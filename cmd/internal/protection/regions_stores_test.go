@@ -48,7 +48,7 @@ func (f regionFixture) check(detail string, after time.Duration, problem string)
 	for _, region := range []string{"a", "b", "c"} {
 		members = append(members, &adminv1.Member{Region: region, Voter: true, LastContact: durationpb.New(0)})
 	}
-	p := &adminv1.Protection{Losses: []*adminv1.Loss{{Kind: lossOfNode}, {Kind: lossOfBucket}, {Kind: lossOfSite}}}
+	p := &adminv1.Protection{Losses: []*adminv1.Loss{{Kind: lossOfNode}, {Kind: lossOfBucket, Survivable: true}, {Kind: lossOfSite}}}
 	r.AddLosses(p, members, false)
 	if got := p.GetLosses()[len(p.GetLosses())-1]; !strings.Contains(got.GetDetail(), detail) || got.GetSurvivable() != (detail == "continue") {
 		f.t.Errorf("got %v, expected %q", got, detail)

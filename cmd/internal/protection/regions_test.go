@@ -22,6 +22,7 @@ func TestLossOfARegion(t *testing.T) {
 		"va va vb sc":    "there is no quorum without a",
 		"va va vb vc":    "there is no quorum without a",
 		"va va vb db vc": "there is no quorum without a",
+		"va vA vb":       "there is no quorum without a",
 		"va vb uc":       "there is no quorum without a or without b",
 		"va vb v":        "regions are ignored, because some nodes have none",
 	} {

@@ -119,8 +119,8 @@ type facts struct {
 	paused, snapshotting, scrubbing bool
 }
 
-func (j *Job) readFacts(ctx context.Context) (f facts, err error) {
-	err = j.cfg.view(ctx, func(v *meta.View) error {
+func (c *Config) readFacts(ctx context.Context) (f facts, err error) {
+	err = c.view(ctx, func(v *meta.View) error {
 		system, systemErr := v.System()
 		row, replicaErr := v.Replica()
 		backups, backupErr := v.Backups()

@@ -32,7 +32,7 @@ type Service struct {
 	job    atomic.Pointer[Job]
 }
 
-// Lead runs a Job until ctx is canceled.
+// Lead runs a Job until ctx is canceled or the stores change.
 func (s *Service) Lead(ctx context.Context, cfg Config) error {
 	j := New(cfg)
 	s.job.Store(j)
@@ -50,7 +50,7 @@ func (s *Service) GetVerification(ctx context.Context, req *checkupv1.GetVerific
 	if req.GetRequested() == nil || req.GetRequested().AsTime().After(time.Now()) { // The previous leader's clock may be ahead.
 		out.Requested = timestamppb.Now()
 	}
-	if req.GetVerify() && !j.request(out.GetRequested().AsTime()) {
+	if req.GetVerify() && (j.cfg.storesChanged(ctx) || !j.request(out.GetRequested().AsTime())) {
 		return out, nil
 	}
 	var err error
@@ -79,7 +79,7 @@ func (s *Service) Status(ctx context.Context) *adminv1.Protection {
 	if err == nil {
 		return res.GetResult().GetProtection()
 	}
-	l := &adminv1.Loss{Detail: "unknown, because no leader has responded", Advice: "repeat `pontoon status`"}
+	l := notChecked("unknown, because no leader has responded", "repeat `pontoon status`")
 	if status.Code(err) == codes.Unimplemented {
 		l.Detail, l.Advice = "not verified, because the leader runs an earlier release", "upgrade all nodes"
 	}

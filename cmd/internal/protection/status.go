@@ -29,6 +29,8 @@ const (
 // otherJobAdvice applies to a problem that has its own line and advice in the status.
 const otherJobAdvice = "solve the problems in `pontoon status`"
 
+const noReplica = "there is no replica"
+
 // request requests a verification unless one was requested since the given time. It reports whether that has finished.
 func (j *Job) request(since time.Time) (done bool) {
 	j.mu.Lock()
@@ -41,26 +43,41 @@ func (j *Job) request(since time.Time) (done bool) {
 
 // report combines the results with what is known now (PROTECT-1). It lacks the loss of a node.
 func (j *Job) report(ctx context.Context) (*adminv1.VerifyProtectionResponse, error) {
-	f, err := j.readFacts(ctx)
+	f, err := j.cfg.readFacts(ctx)
 	if err != nil {
 		return nil, err
 	}
 	out := &adminv1.VerifyProtectionResponse{Protection: &adminv1.Protection{}}
 	disks := &adminv1.Loss{Detail: "backups are off", Advice: "set backup.enabled"}
-	site := &adminv1.Loss{Detail: "there is no replica", Advice: "configure the replica section"}
+	site := &adminv1.Loss{Detail: noReplica, Advice: "configure the replica section"}
 	if j.cfg.Primary != nil {
 		disks = j.evaluate(ctx, j.cfg.Primary, f, &out.Problems)
 	}
 	if j.cfg.Replica != nil {
 		site = j.evaluate(ctx, j.cfg.Replica, f, &out.Problems)
 	}
-	if j.cfg.Primary != nil && j.cfg.Primary.InDataDir && site.GetSurvivable() {
+	if j.sharesDataDisk(j.cfg.Primary) != nil && site.GetSurvivable() {
 		disks = asLoss(lossOfDisks, site, "restore from the replica")
 	} else {
 		disks = asLoss(lossOfDisks, disks, "restore the backup")
 	}
+	if j.placementOf(j.cfg.Replica).WithPrimary {
+		site = &adminv1.Loss{Detail: "the replica is in the bucket or file system of the primary store", Advice: "move it to other storage"}
+	}
+	if len(j.cfg.Regions) > 0 { // Regions.AddLosses takes this result from the loss of the bucket, which all releases remove.
+		site = j.evaluateRegions(ctx, f, &out.Problems)
+		disks = worse(disks, site)
+	}
+	var secret *adminv1.Loss
+	if j.cfg.SecretAtRisk != nil && j.cfg.SecretAtRisk(ctx) {
+		secret = &adminv1.Loss{
+			Detail: "the cluster secret is inside cluster.datadir, and a restore without it loses passwords, webhooks and keys",
+			Advice: "copy it to a safe place, and set cluster.secretfile to the copy",
+		}
+	}
 	out.Protection.Losses = []*adminv1.Loss{
-		disks, asLoss(lossOfBucket, site, "refill from the replica"), asLoss(lossOfSite, site, "fail over to the replica"),
+		worse(disks, secret), asLoss(lossOfBucket, site, "refill from the replica"),
+		asLoss(lossOfSite, worse(site, secret), "fail over to the replica"),
 	}
 	if images := j.inventory.images.Load(); images != nil {
 		out.Protection.LostImages, out.Protection.LostImageCount = (*images)[:min(len(*images), maxNamed)], int64(len(*images))
@@ -79,73 +96,100 @@ func asLoss(kind string, l *adminv1.Loss, recovery string) *adminv1.Loss {
 	return l
 }
 
+// worse returns l, or the result of other with the kind of l if that is worse. A known risk is worse than a missing check. other
+// may be nil.
+func worse(l, other *adminv1.Loss) *adminv1.Loss {
+	isRisk := l.GetNotChecked() && !other.GetNotChecked()
+	if other == nil || other.GetSurvivable() || (!l.GetSurvivable() && !isRisk) {
+		return l
+	}
+	return asLoss(l.GetKind(), other, "")
+}
+
+func notChecked(detail, advice string) *adminv1.Loss {
+	return &adminv1.Loss{NotChecked: true, Detail: detail, Advice: advice}
+}
+
+// sharesDataDisk returns nil unless a site, which may be nil, would be lost with the data directory.
+func (j *Job) sharesDataDisk(s *Site) *adminv1.Loss {
+	const advice = "move them to other storage"
+	switch {
+	case s != nil && s.InDataDir:
+		return &adminv1.Loss{Detail: "the layers or backups are inside cluster.datadir", Advice: advice}
+	case j.placementOf(s).OnDataDisk:
+		return &adminv1.Loss{Detail: "the layers or backups are on the file system of cluster.datadir", Advice: advice}
+	}
+	return nil
+}
+
+// evaluateRegions returns whether all regional stores have the layers that are recorded for them. One region's backup is needed for
+// no loss, so its failure is only a problem.
+func (j *Job) evaluateRegions(ctx context.Context, f facts, problems *[]string) *adminv1.Loss {
+	l := &adminv1.Loss{Survivable: true}
+	for _, s := range j.cfg.Regions {
+		result := j.evaluate(ctx, s, f, problems)
+		if s.Source != nil {
+			l = worse(l, result)
+		}
+	}
+	return l
+}
+
 // evaluate returns whether the registry could be recovered from a site. It appends to problems what a requested verification reports.
 func (j *Job) evaluate(ctx context.Context, s *Site, f facts, problems *[]string) *adminv1.Loss {
 	lag, siteErr := s.Lag(ctx)
 	if f.paused {
 		siteErr = errPaused
+	} else if j.cfg.storesChanged(ctx) {
+		siteErr = ErrPending
 	}
 	if j.cfg.Log == nil {
 		lag = time.Since(time.Unix(0, f.latest.GetWallTime()))
 	}
-	l, setup := &adminv1.Loss{}, j.setup(s, f)
-	if s.InDataDir {
-		l.Detail, l.Advice = "the layers or backups are inside cluster.datadir", "move them to other storage"
-	}
+	l, setup := &adminv1.Loss{Survivable: true, AtRisk: durationpb.New(max(0, lag))}, j.setup(s, f)
+	l = worse(l, j.sharesDataDisk(s))
+	var verified *timestamppb.Timestamp
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	for _, c := range j.checks {
 		if c.site != s {
 			continue
 		}
-		detail, advice := j.objection(c, setup, siteErr)
-		if l.GetDetail() == "" {
-			l.Detail, l.Advice = detail, advice
-		}
+		objection := j.objection(c, setup, siteErr)
+		l = worse(l, objection)
 		if c.found != "" {
 			*problems = append(*problems, c.name+": "+c.found)
-		} else if detail != "" {
-			*problems = append(*problems, detail)
+		} else if objection != nil {
+			*problems = append(*problems, objection.GetDetail())
 		}
-		older := l.GetVerified() == nil || c.result.Began.Before(l.GetVerified().AsTime())
+		older := verified == nil || c.result.Began.Before(verified.AsTime())
 		if older && !c.result.Began.IsZero() {
-			l.Verified = timestamppb.New(c.result.Began)
+			verified = timestamppb.New(c.result.Began)
 		}
 	}
-	if l.GetDetail() == "" {
-		l.Survivable, l.AtRisk = true, durationpb.New(max(0, lag))
-	}
+	l.Verified = verified
 	return l
 }
 
-// objection returns why a check proves nothing now, and what to do. Both are empty if the check can be relied on.
-func (j *Job) objection(c *check, setup string, siteErr error) (detail, advice string) {
+// objection returns why a check proves nothing now, or nil if the check can be relied on.
+func (j *Job) objection(c *check, setup string, siteErr error) *adminv1.Loss {
 	const verifyNow = "run `pontoon storage verify`"
 	blocked := cmp.Or(siteErr, c.blocked)
 	switch {
 	case blocked != nil && !errors.Is(blocked, ErrPending):
-		return blocked.Error(), otherJobAdvice
+		return &adminv1.Loss{Detail: blocked.Error(), Advice: otherJobAdvice}
 	case !j.cfg.Scheduled && j.isTooOld(c.result):
-		return "not verified, because backup.verify.enabled is false", verifyNow
+		return notChecked("not verified, because backup.verify.enabled is false", verifyNow)
 	case blocked != nil:
-		return blocked.Error(), "wait, or " + verifyNow
+		return notChecked(blocked.Error(), "wait, or "+verifyNow)
 	case c.result.Setup != setup:
-		return "not verified since the store has changed", verifyNow
-	case c.failure() != nil:
-		return "the verification of " + c.name + " has failed", c.advice
+		return notChecked("not verified since the store has changed", verifyNow)
+	case c.result.Problem != "":
+		return &adminv1.Loss{Detail: "the verification of " + c.name + " has failed", Advice: c.advice}
+	case c.unreachable != nil:
+		return notChecked(c.name+" could not be checked", otherJobAdvice)
 	case j.isTooOld(c.result):
-		return "the last verification is too old", verifyNow
+		return notChecked("the last verification is too old", verifyNow)
 	}
-	return "", ""
-}
-
-// AddNodeLoss completes p with the loss of a node. tolerance is the number of voters that may fail, and sharedStore is false if the
-// layers are in a node's data directory. Unless the other nodes can continue, the recovery is that from the loss of all disks.
-func AddNodeLoss(p *adminv1.Protection, tolerance int, sharedStore bool) {
-	l := &adminv1.Loss{Kind: lossOfNode, Survivable: true, AtRisk: durationpb.New(0), Detail: "the other nodes continue"}
-	if tolerance < 1 || !sharedStore {
-		disks := p.GetLosses()[0]
-		l = asLoss(lossOfNode, disks, "the registry stops; "+disks.GetDetail())
-	}
-	p.Losses = slices.Insert(p.GetLosses(), 0, l)
+	return nil
 }

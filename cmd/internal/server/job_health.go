@@ -32,7 +32,11 @@ func (r *registry) jobHealth() jobs.Node {
 		}
 		return host.Conn(id, transport.Control)
 	}
-	return jobs.Node{ID: r.node.ID(), Name: r.cfg.Cluster.NodeName, Registry: &r.jobs, Dial: dial}
+	node := jobs.Node{ID: r.node.ID(), Name: r.cfg.Cluster.NodeName, Registry: &r.jobs, Dial: dial}
+	if len(r.cfg.Regions) > 1 {
+		node.Region = r.cfg.Cluster.Region
+	}
+	return node
 }
 
 // storageJobs returns the jobs of all reachable members that `pontoon storage status` shows.

@@ -49,16 +49,29 @@ func (r *registry) openProtection() error {
 		checkupv1.RegisterVerificationServiceServer(host.Registrar(), &r.backup.verification)
 	}
 	addLeaderJob(r.node, "verification", r.roles.restarting(r.runVerification))
+	if r.backupDirectory() != "" && host != nil {
+		r.addNodeJob(untilShutdown, "backup-directory", func(ctx context.Context) error {
+			return protection.WatchDirectory(ctx, r.node, r.backup.archive)
+		})
+	}
 	return os.RemoveAll(filepath.Join(r.cfg.Cluster.DataDir, verificationScratch)) // A crash may have left it.
 }
 
-func (r *registry) runVerification(ctx context.Context, a roleAssignment) error {
+func (r *registry) runVerification(ctx context.Context, a roleAssignment) (err error) {
+	for err == nil && ctx.Err() == nil {
+		err = r.backup.verification.Lead(ctx, r.verificationConfig(ctx, a))
+	}
+	return err
+}
+
+func (r *registry) verificationConfig(ctx context.Context, a roleAssignment) protection.Config {
 	settings := r.cfg.Backup.Verify
 	c := protection.Config{
 		Ledger:    r.node, // not r.ledger: polling must not consume injected faults
 		Scheduled: settings.Enabled, Interval: settings.Interval, Layers: int(settings.Layers), Bytes: settings.Bytes,
 		BytesPerSecond: r.cfg.Scrub.Bandwidth, MayScrub: !r.scrubSchedule().Off,
 		Scratch: filepath.Join(r.cfg.Cluster.DataDir, verificationScratch), Room: r.checkScratchRoom, Keys: r.backup.keys, Logger: r.log,
+		SecretAtRisk: func(ctx context.Context) bool { return len(r.backup.RestoreWarnings(ctx)) > 0 },
 	}
 	if r.cfg.Backup.Log {
 		c.Log = r.node
@@ -69,7 +82,8 @@ func (r *registry) runVerification(ctx context.Context, a roleAssignment) error 
 	if r.hasReplica() {
 		c.Replica = r.replicaSite(a)
 	}
-	return r.backup.verification.Lead(ctx, c)
+	r.addRegionSites(ctx, &c)
+	return c
 }
 
 func (r *registry) checkScratchRoom() error {
@@ -99,21 +113,23 @@ func (r *registry) inDataDir(c config.StorageConfig) bool {
 	return err == nil && filepath.IsLocal(rest)
 }
 
+// backupDirectory returns the backup location if it is a directory that holds no store, and otherwise "".
+func (r *registry) backupDirectory() string {
+	if !r.cfg.Backup.Enabled || backupsFollowLayers(r.cfg) {
+		return ""
+	}
+	return r.cfg.Backup.Directory
+}
+
 func (r *registry) primarySite(a roleAssignment) *protection.Site {
 	s, backups := r.roles.stores[a.primary], r.cfg.BackupLocation()
-	var directory string
 	if backupsFollowLayers(r.cfg) {
 		backups = r.storeConfig(a.primary)
-	} else if !backups.IsBucket() {
-		directory = backups.Filesystem.RootDirectory
 	}
 	return &protection.Site{
 		Location: s.location + ", " + backups.Place(), Archive: r.backup.archive, Owns: r.gc.checkOwner, Lag: r.backupLag,
-		InDataDir: r.backup.storeInDataDir[a.primary] || r.inDataDir(backups), Directory: directory,
-		Awaits: func(v *meta.View, blob *metav1.Blob) bool {
-			regions := v.RegionStores()
-			return regions.Enabled() && blob.GetStore() == s.name && !regions.Has(blob, r.cfg.Cluster.Region)
-		},
+		InDataDir: r.backup.storeInDataDir[a.primary] || r.inDataDir(backups), Directory: r.backupDirectory(),
+		Inspect: func(ctx context.Context) (protection.Placement, error) { return r.inspectPrimary(ctx, a.primary) },
 		Source: func(name string) (blobs.Source, error) {
 			if name == s.name {
 				return s.blobs, nil
@@ -134,7 +150,7 @@ func (r *registry) primarySite(a roleAssignment) *protection.Site {
 func (r *registry) archivedLog() (backup.Archived, error) {
 	archived := r.backup.job.Archived()
 	switch {
-	case r.storeIdentity.Right() != nil:
+	case r.storeIdentity.Right() != nil, r.isPrimaryGone():
 		return archived, errors.New(r.primaryName() + " is missing, has lost data or is the wrong one")
 	case r.roles.incomplete.Load():
 		return archived, fmt.Errorf("%w: the stores are being swapped", protection.ErrPending)
@@ -152,6 +168,18 @@ func (r *registry) checkBackupsRun() error {
 	return r.pause().CheckBackups()
 }
 
+func (r *registry) checkScrubReads(ctx context.Context) error {
+	if r.scrubSummary(ctx).Unreadable {
+		return errors.New("the scrub cannot read some layers")
+	}
+	return nil
+}
+
+// isPrimaryGone reports whether the primary store is known to be deleted, emptied or not mounted.
+func (r *registry) isPrimaryGone() bool {
+	return r.storeIdentity.Alone() || r.store.current().health.isMissing()
+}
+
 func (r *registry) backupLag(ctx context.Context) (time.Duration, error) {
 	archived, err := r.archivedLog()
 	if err := cmp.Or(err, r.checkBackupsRun()); err != nil {
@@ -160,8 +188,8 @@ func (r *registry) backupLag(ctx context.Context) (time.Duration, error) {
 	if r.storeIdentity.Complete() != nil {
 		return 0, errors.New(r.primaryName() + " lacks layers")
 	}
-	if r.scrubSummary(ctx).Unreadable {
-		return 0, errors.New("the scrub cannot read some layers")
+	if err := r.checkScrubReads(ctx); err != nil {
+		return 0, err
 	}
 	if applied, _ := r.node.State(); applied <= archived.Through || r.backup.job.OnlyTicksAfter(archived.Through) {
 		return 0, nil
@@ -175,13 +203,14 @@ func (r *registry) replicaSite(a roleAssignment) *protection.Site {
 	errFailing := errors.New("replication is failing")
 	return &protection.Site{
 		Location: s.location, Archive: s.archive, InDataDir: r.backup.storeInDataDir[1-a.primary],
-		Source: func(string) (blobs.Source, error) { return s.blobs, nil },
+		Source:  func(string) (blobs.Source, error) { return s.blobs, nil },
+		Inspect: func(ctx context.Context) (protection.Placement, error) { return r.inspectReplica(ctx, a.primary) },
 		Owns: func(ctx context.Context) error {
 			_, err := r.readOwnReplicaMarker(ctx, s)
 			return err
 		},
 		Open: func(ctx context.Context) (uint64, error) {
-			if r.backup.job.Archived().Time.IsZero() { // This node may have the wrong key, or an outdated state.
+			if r.backup.job.Archived().Time.IsZero() && !r.isPrimaryGone() { // This node may have the wrong key, or an outdated state.
 				return 0, cmp.Or(r.checkBackupsRun(), protection.ErrPending)
 			}
 			if replication.LastStatus(ctx).Complete.Index == 0 || r.roles.incomplete.Load() {
@@ -193,7 +222,11 @@ func (r *registry) replicaSite(a roleAssignment) *protection.Site {
 		Lag: func(ctx context.Context) (time.Duration, error) {
 			applied, _ := r.node.State()
 			last := replication.LastStatus(ctx)
-			switch {
+			switch unreadable := r.checkScrubReads(ctx); {
+			case unreadable != nil:
+				return 0, unreadable
+			case r.isPrimaryGone() && last.Complete.Index > 0: // Copying fails, but the checks of the replica continue.
+				return time.Since(last.Complete.Time), r.pause().CheckBackups()
 			case len(last.Problems) > 0:
 				return 0, errFailing
 			case last.Complete.Index == 0:
@@ -222,9 +255,12 @@ func (r *registry) readOwnReplicaMarker(ctx context.Context, s *store) (replica.
 	return marker, r.pause().Require(ctx, succession.Replica, outdated.Ever)
 }
 
-func (r *registry) addMemberLosses(p *adminv1.Protection, tolerance int, members []*adminv1.Member, regions protection.Regions) {
+// addMemberLosses completes the leader's results in s with the state of the members.
+func (r *registry) addMemberLosses(s *adminv1.GetStatusResponse, regions protection.Regions) {
+	protection.ApplyJobs(s, r.backupDirectory() != "")
+	p, members := s.GetProtection(), s.GetMembers()
 	sharedStore := !r.backup.storeInDataDir[r.roles.state.Load().primary]
-	protection.AddNodeLoss(p, tolerance, sharedStore)
+	protection.AddNodeLoss(p, members, int(s.GetCluster().GetFailureTolerance()), sharedStore)
 	if regions.Added {
 		regions.AddLosses(p, members, r.cfg.Backup.OwnLocation())
 		return
@@ -249,7 +285,8 @@ func (r *registry) VerifyProtection(ctx context.Context, send func(*adminv1.Veri
 	if err != nil {
 		return err
 	}
-	s := r.node.Status(ctx)
-	r.addMemberLosses(out.GetProtection(), s.FailureTolerance, membersToProto(s.Members), regions)
+	s := r.nodeStatus(ctx)
+	s.Jobs, s.Protection = r.jobHealth().Collect(ctx, s.GetMembers()), out.GetProtection()
+	r.addMemberLosses(s, regions)
 	return send(out)
 }

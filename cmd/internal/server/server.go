@@ -24,6 +24,7 @@ import (
 	"sync"
 
 	"github.com/pontoon-registry/pontoon/api/logging"
+	"github.com/pontoon-registry/pontoon/cluster/state"
 	"github.com/pontoon-registry/pontoon/cmd/config"
 	"github.com/pontoon-registry/pontoon/cmd/faults"
 	"github.com/pontoon-registry/pontoon/cmd/internal/tracing"
@@ -105,7 +106,7 @@ func Serve(ctx context.Context, o Options) error {
 		return r.run(ctx)
 	}
 	if !fitted.StartsAsStandby() {
-		return errors.Join(runNode(nil), f.Close())
+		return errors.Join(state.ExplainDamage(runNode(nil)), f.Close())
 	}
 	r := newRegistry(fitted, p, f, log)
 	r.onReady, r.settings = onReady, settings

@@ -8,6 +8,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/pontoon-registry/pontoon/cluster"
+	"github.com/pontoon-registry/pontoon/cmd/internal/jobs"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 )
 
@@ -15,10 +16,11 @@ import (
 func (r *registry) Status(ctx context.Context) (*adminv1.GetStatusResponse, error) {
 	out := r.nodeStatus(ctx)
 	out.Jobs = r.jobHealth().Collect(ctx, out.GetMembers())
+	jobs.ExplainChecks(out.GetNode(), out.GetJobs())
 	out.Protection = r.backup.verification.Status(ctx)
 	regions, _ := r.readRegions(ctx) // A node without metadata has a status too.
 	out.Regions = regions.ListRegionsResponse
-	r.addMemberLosses(out.GetProtection(), int(out.GetCluster().GetFailureTolerance()), out.GetMembers(), regions)
+	r.addMemberLosses(out, regions)
 	return out, nil
 }
 
@@ -83,6 +85,9 @@ func memberToProto(m cluster.Member) *adminv1.Member {
 	out.MinVersion, out.MaxVersion = m.GetMinVersion(), m.GetMaxVersion()
 	if m.DiskSize > 0 {
 		out.Disk = &adminv1.Disk{Size: m.DiskSize, Free: m.DiskFree, Low: m.LowOnSpace}
+	}
+	if m.LowOnSpace {
+		out.WriteProblem = "has too little disk space"
 	}
 	if m.Contact > 0 {
 		out.Contact = durationpb.New(m.Contact)

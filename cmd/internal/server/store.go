@@ -117,6 +117,7 @@ func openDriver(
 	}
 	s.name, s.description, s.question = storeName, c.Description(), c.Question(section)
 	s.bucket.SetReplica(section == "replica")
+	s.health.isReplica.Store(section == "replica")
 	if err := s.openMarkers(ctx, c, section); err != nil {
 		return nil, err
 	}

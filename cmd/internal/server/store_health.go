@@ -6,9 +6,12 @@ import (
 	"fmt"
 	"log/slog"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/pontoon-registry/pontoon/blobs"
+	"github.com/pontoon-registry/pontoon/blobs/s3"
+	"github.com/pontoon-registry/pontoon/cmd/internal/jobs"
 	"github.com/pontoon-registry/pontoon/meta/health"
 )
 
@@ -25,7 +28,8 @@ type storeHealth struct {
 	probe func(context.Context) error
 	log   *slog.Logger
 	// wake signals run to probe immediately.
-	wake chan struct{}
+	wake      chan struct{}
+	isReplica atomic.Bool
 
 	mu            sync.Mutex // guards the fields below
 	writes, reads accessHealth
@@ -39,6 +43,8 @@ type accessHealth struct {
 	name string
 	// problem explains why the store rejects requests and what to do. It is empty while the store is healthy.
 	problem string
+	// missing is true if the problem is that the bucket does not exist.
+	missing bool
 	// rejections counts the rejections since the last success. lastRejection is the time of the latest one.
 	rejections    int
 	lastRejection time.Time
@@ -120,7 +126,28 @@ func (h *storeHealth) setUnhealthy(access *accessHealth, reason string, err erro
 	if access.problem == "" {
 		h.log.Warn("the store rejects "+access.name+": "+reason, "error", err)
 	}
-	access.problem = reason
+	access.problem, access.missing = reason, errors.Is(err, s3.ErrNoBucket)
+}
+
+// isMissing reports whether the bucket does not exist.
+func (h *storeHealth) isMissing() bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.writes.missing || h.reads.missing
+}
+
+// jobProblem returns the problem as an error that identifies the store by its current role.
+func (h *storeHealth) jobProblem(context.Context) error {
+	problem := h.problem()
+	switch {
+	case problem == "":
+		return nil
+	case h.isReplica.Load():
+		return health.Identify(errors.New(problem), jobs.ReplicaRejects, jobs.Replica)
+	case h.isMissing():
+		return health.Identify(errors.New(problem), jobs.StoreMissing, jobs.Store)
+	}
+	return health.Identify(errors.New(problem), jobs.StoreRejects, jobs.Store)
 }
 
 // problem describes what the store rejects and what to do. It returns "" while the store is healthy.
@@ -150,12 +177,7 @@ func (h *storeHealth) setFixedCredentials(text string) {
 func (h *storeHealth) run(ctx context.Context) error {
 	tick := time.NewTicker(probeInterval)
 	defer tick.Stop()
-	health.Watch(ctx, func(context.Context) error {
-		if problem := h.problem(); problem != "" {
-			return errors.New(problem)
-		}
-		return nil
-	})
+	health.Watch(ctx, h.jobProblem)
 	for {
 		health.Done(ctx, nil, time.Now().Add(probeInterval))
 		woken := false

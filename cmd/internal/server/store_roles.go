@@ -170,6 +170,7 @@ func (r *registry) updateStoreRoles(ctx context.Context) {
 	if next.primary != before.primary {
 		for i, s := range r.roles.stores {
 			s.bucket.SetReplica(i != next.primary)
+			s.health.isReplica.Store(i != next.primary)
 		}
 		primary := r.roles.stores[next.primary]
 		if r.storeIdentity != nil {

@@ -1,0 +1,103 @@
+package protection
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"google.golang.org/protobuf/types/known/durationpb"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/pontoon-registry/pontoon/cmd/internal/jobs"
+	"github.com/pontoon-registry/pontoon/meta"
+	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
+)
+
+func TestAnUnreadableLargeLayerFailsUntilItCanBeRead(t *testing.T) {
+	run(t, func(_ *testing.T, f *fixture) {
+		key := meta.ReplicaKey(f.pushMany(20)[0])
+		f.cfg.Bytes, f.cfg.MayScrub = 1, false
+		f.lead()
+		f.second.archived.Store(key, true)
+		f.verify(1)
+		f.cfg.Layers = 2 // Another sample must not hide the layer.
+		f.lead()
+		time.Sleep(time.Minute)
+		f.await("disks")
+		f.second.archived.Clear()
+		f.await(all)
+	})
+}
+
+func TestANewLifecycleRuleIsAProblemWithinAnHour(t *testing.T) {
+	run(t, func(_ *testing.T, f *fixture) {
+		var expires atomic.Bool
+		f.stop()
+		f.cfg.Interval = 24 * time.Hour
+		f.cfg.Replica.Inspect = func(context.Context) (p Placement, err error) {
+			if expires.Load() {
+				err = errors.New("a rule deletes layers")
+			}
+			return p, err
+		}
+		f.lead()
+		f.await(all)
+		expires.Store(true)
+		time.Sleep(inspectInterval)
+		f.await("disks")
+		f.expectJobProblems(1)
+		expires.Store(false)
+		f.verify(0)
+	})
+}
+
+func TestARestoreNeedsTheSecret(t *testing.T) {
+	run(t, func(_ *testing.T, f *fixture) {
+		f.cfg.SecretAtRisk = func(context.Context) bool { return true }
+		f.lead()
+		f.await("bucket")
+		f.verify(0)
+	})
+}
+
+func TestAMissingCheckDiffersFromAKnownRisk(t *testing.T) {
+	run(t, func(t *testing.T, f *fixture) {
+		f.cfg.Scheduled, f.cfg.Interval, f.cfg.Replica = false, time.Minute, nil
+		f.lead()
+		time.Sleep(3 * time.Minute)
+		if losses := f.await("").GetLosses(); !losses[0].GetNotChecked() || losses[1].GetNotChecked() {
+			t.Errorf("only the loss of the disks should be unchecked: %v", losses)
+		}
+	})
+}
+
+func TestTheLossesDependOnEveryMember(t *testing.T) {
+	for id, want := range map[string]string{
+		"healthy": "node disks site", "unchecked": "node site", "backup-directory": "node site",
+		"down": "disks site", jobs.WrongStore: "disks site", jobs.OtherCopy: "node", jobs.Outdated: "node",
+	} {
+		p := &adminv1.Protection{Losses: []*adminv1.Loss{{Kind: lossOfDisks, Survivable: true}, {Kind: lossOfSite, Survivable: true}}}
+		s := &adminv1.GetStatusResponse{Protection: p, Cluster: &adminv1.ClusterStatus{FailureTolerance: 1}}
+		for i := range 3 {
+			s.Members = append(s.Members, &adminv1.Member{Name: fmt.Sprint(i), Voter: true, LastContact: durationpb.New(0)})
+			s.Jobs = append(s.Jobs, &adminv1.JobHealth{Name: "backup-directory", Node: fmt.Sprint(i), LastSuccess: timestamppb.Now()})
+		}
+		switch id {
+		case "healthy":
+		case "unchecked":
+			s.Jobs[0].LastSuccess = nil
+		case "down":
+			s.Members[0].LastContact, s.Cluster.FailureTolerance = nil, 0
+		default:
+			s.Jobs = append([]*adminv1.JobHealth{{Name: id, Node: "0", Problems: []*adminv1.JobProblem{{Id: id}}}}, s.GetJobs()...)
+		}
+		ApplyJobs(s, true)
+		AddNodeLoss(p, s.GetMembers(), int(s.GetCluster().GetFailureTolerance()), true)
+		if got := survivable(p); got != want {
+			t.Errorf("%s: %q is survivable, want %q", id, got, want)
+		}
+	}
+}

@@ -1,0 +1,80 @@
+package server
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/pontoon-registry/pontoon/blobs"
+	"github.com/pontoon-registry/pontoon/cmd/internal/protection"
+	"github.com/pontoon-registry/pontoon/meta"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+// regionLocations returns Site.Location by region. It changes when a store is replaced or has been filled.
+func (r *registry) regionLocations(ctx context.Context) map[string]string {
+	locations := map[string]string{}
+	for _, s := range r.regionalStores(ctx) {
+		locations[s.Region] = fmt.Sprint(s.ID, s.State)
+	}
+	return locations
+}
+
+// addRegionSites adds the regional stores to a verification. Layers and backups are separate sites, because different jobs copy them.
+func (r *registry) addRegionSites(ctx context.Context, c *protection.Config) {
+	locations := r.regionLocations(ctx)
+	c.StoresChanged = func(ctx context.Context) bool { return !maps.Equal(locations, r.regionLocations(ctx)) }
+	for _, region := range slices.Sorted(maps.Keys(locations)) {
+		c.Regions = append(c.Regions, r.regionLayers(region, locations[region]))
+		if c.Primary != nil && backupsFollowLayers(r.cfg) && r.regionStores[region] != nil {
+			c.Regions = append(c.Regions, r.regionBackups(region, locations[region]))
+		}
+	}
+	if c.Primary != nil && len(locations) > 0 {
+		c.PrimaryName = "the imported layers"
+		c.Primary.Skips = func(_ *meta.View, blob *metav1.Blob) bool { return blob.GetStore() == r.store.name }
+	}
+}
+
+// checkRegionUsable returns a short error while this node cannot read a region's store. The job region-stores reports the cause.
+func (r *registry) checkRegionUsable(ctx context.Context, region string) error {
+	if !slices.ContainsFunc(r.allStores(ctx), func(s listedStore) bool { return s.region == region && s.admit(ctx) == nil }) {
+		return fmt.Errorf("the store of region %s is unusable", region)
+	}
+	return nil
+}
+
+func (r *registry) regionLayers(region, location string) *protection.Site {
+	s := r.regionStores[region] // If it is nil, Open fails.
+	return &protection.Site{
+		Region: region, Location: location,
+		Source: func(string) (blobs.Source, error) { return s.blobs, nil },
+		Skips: func(v *meta.View, blob *metav1.Blob) bool {
+			return blob.GetStore() != r.store.name || !v.RegionStores().Has(blob, region)
+		},
+		Inspect: func(ctx context.Context) (protection.Placement, error) {
+			return protection.Placement{}, r.checkRules(ctx, s.bucket)
+		},
+		Open: func(ctx context.Context) (uint64, error) { return 0, r.checkRegionUsable(ctx, region) },
+		Lag: func(ctx context.Context) (time.Duration, error) {
+			return 0, cmp.Or(r.checkRegionUsable(ctx, region), r.checkScrubReads(ctx))
+		},
+	}
+}
+
+func (r *registry) regionBackups(region, location string) *protection.Site {
+	return &protection.Site{
+		Region: region, Location: location, Archive: r.regionStores[region].archive, Owns: r.gc.regionMarks[region].owns,
+		Lag: func(context.Context) (time.Duration, error) { return 0, nil },
+		Open: func(ctx context.Context) (uint64, error) {
+			archived, err := r.archivedLog()
+			if err == nil && r.backupCopiesPending(ctx) {
+				err = fmt.Errorf("%w: backups are being copied between the regions", protection.ErrPending)
+			}
+			return archived.Head, cmp.Or(r.checkRegionUsable(ctx, region), r.pause().CheckBackups(), err)
+		},
+	}
+}
