@@ -103,7 +103,12 @@ func (c *peerCheck) collectReports(ctx context.Context) (joined, all []peerRepor
 			return joined, all, ctx.Err()
 		}
 	}
-	return nil, nil, errors.New("the running nodes have not compared the cluster with its stores yet: start this node again")
+	isDisputed := func(p peerReport) bool { return c.self().awaitsComparison(p) && c.self().rejection(p) != "" }
+	if slices.ContainsFunc(all, isDisputed) {
+		return nil, nil, errors.New("either this data directory or the running cluster is an old copy, and the running nodes " +
+			"have not confirmed their state with the stores: see `pontoon status` there, and then start this node again")
+	}
+	return joined, all, nil
 }
 
 func (c *peerCheck) recordStart() error {

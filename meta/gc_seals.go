@@ -69,14 +69,14 @@ func (t *txn) sealBatch(c *metav1.SealBatch) (*metav1.Result, error) {
 	return nil, nil
 }
 
-// keepIfInherited turns the object of an expired upload into a leftover if the upload was last written in an earlier timeline.
-// This cluster may be a clone, whose original has committed that object as a layer. Several pieces are joined under a new key.
+// keepIfInherited turns the object of an abandoned upload into a leftover if the upload was opened in an earlier timeline.
+// This cluster may be a clone, whose original has committed that object as a layer. Only a first piece can become one.
 func (t *contents) keepIfInherited(u *metav1.Upload) {
 	key := u.GetMultipartKey()
-	if key == "" && len(u.GetPieces()) == 1 {
+	if key == "" && len(u.GetPieces()) > 0 {
 		key = u.GetPieces()[0].GetKey()
 	}
-	if key == "" || !t.precedesTimeline(u.GetRevision()) {
+	if key == "" || !t.precedesTimeline(u.GetOpened().GetIndex()) {
 		return
 	}
 	if row := t.object(u.GetStore(), key); row.GetCondemned() != nil {

@@ -142,6 +142,7 @@ func (t uploads) cancelUpload(c *metav1.CancelUpload) (*metav1.Result, error) {
 		return nil, nil
 	case metav1.UploadOutcome_UPLOAD_OUTCOME_UNSPECIFIED:
 		t.endUpload(c.GetId(), u, metav1.UploadOutcome_UPLOAD_OUTCOME_CANCELLED, uploadEnd{})
+		t.tx.keepIfInherited(u)
 		return nil, nil
 	}
 	return nil, noUpload(c.GetId())

@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -11,21 +12,60 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-func TestBackupsOfAGuestAreSeparateAndExpireLater(t *testing.T) {
+func (w *fixture) recoverAsGuest() {
+	recovery := &metav1.RaiseIncarnation{Incarnation: 2, NodeId: "n", Life: meta.DateLife(meta.GuestLifePrefix, time.Now().UnixNano())}
+	w.must(&metav1.Command{Kind: &metav1.Command_RaiseVersion{RaiseVersion: &metav1.RaiseVersion{Version: meta.NewestVersion}}})
+	w.must(&metav1.Command{Kind: &metav1.Command_RaiseIncarnation{RaiseIncarnation: recovery}})
+}
+
+func (w *fixture) lineage() Lineage {
+	l, err := ListLineage(w.t.Context(), w.store, "c0")
+	w.check(err)
+	return l
+}
+
+func TestBackupsOfAGuestContinueTheClusterAndExpireLater(t *testing.T) {
 	guest := true
-	withFixture(t, Config{Schedule: "@every 1000h", Keep: 1, IsGuest: func() bool { return guest }}, func(w *fixture) {
-		recovery := &metav1.RaiseIncarnation{Incarnation: 2, NodeId: "n", Life: meta.GuestLifePrefix + "a"}
-		w.must(&metav1.Command{Kind: &metav1.Command_RaiseIncarnation{RaiseIncarnation: recovery}})
-		isMisplaced := func(name string) bool { return strings.Contains(name, meta.GuestLifePrefix) != guest }
-		for _, guest = range []bool{true, false} {
+	withFixture(t, Config{Schedule: "@every 1000h", IsGuest: func() bool { return guest }}, func(w *fixture) {
+		expect := func(want ...bool) {
+			t.Helper()
 			w.leadWith(crypt.Keys{}, 1, time.Minute)
-			applied, _ := w.State()
-			if index, err := w.loadWith(crypt.Keys{}); err != nil || index != applied {
-				t.Errorf("guest %v: restored entry %d of %d: %v", guest, index, applied, err)
+			var got []bool
+			for _, s := range w.lineage().Snapshots {
+				got = append(got, s.IsGuest())
 			}
-			if names := w.storedNames(); slices.ContainsFunc(names, isMisplaced) {
-				t.Errorf("guest %v: the archive has %q", guest, names)
+			if !slices.Equal(got, want) {
+				t.Errorf("got guests %v, expected %v", got, want)
 			}
+		}
+		expect(false)
+		w.recoverAsGuest()
+		expect(false, true)
+		w.checkRestore(w.lineage().Snapshots[1].Place)
+		guest = false
+		expect(false, true, false)
+		w.cfg.Keep = 1
+		expect(false)
+		if names := strings.Join(w.storedNames(), " "); strings.Contains(names, GuestSuffix) {
+			t.Errorf("the archive has %s", names)
+		}
+	})
+}
+
+func TestAGuestThatLacksBackedUpEntriesIsNotRestored(t *testing.T) {
+	withFixture(t, Config{Schedule: "@every 1000h"}, func(w *fixture) {
+		plant := func(index int) {
+			id := fmt.Sprintf("c0%s/%d-%s", GuestSuffix, index, meta.DateLife(meta.GuestLifePrefix, time.Now().UnixNano()))
+			w.check(w.store.Put(t.Context(), snapshotPlace(id, 2, 1000, "a").Folder+manifestName, []byte("{}")))
+		}
+		plant(999)
+		w.leadWith(crypt.Keys{}, 1, time.Minute)
+		if l := w.lineage(); len(l.Snapshots) != 1 || l.doubt() != nil {
+			t.Errorf("after a drill: %+v", l)
+		}
+		plant(3)
+		if l := w.lineage(); len(l.Snapshots) != 1 || l.doubt() == nil {
+			t.Errorf("after the recovery of an old disk: %+v", l)
 		}
 	})
 }

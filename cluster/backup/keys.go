@@ -61,7 +61,7 @@ func (a *keyCheckedArchive) Put(ctx context.Context, name string, body []byte) e
 	if due {
 		_, rest, _ := strings.Cut(name, "/")
 		clusterID, _, _ := strings.Cut(rest, "/")
-		if err := CheckKey(ctx, a.Archive, clusterID); err != nil {
+		if err := CheckKey(ctx, a.Archive, strings.TrimSuffix(clusterID, GuestSuffix)); err != nil {
 			return err
 		}
 		a.mu.Lock()

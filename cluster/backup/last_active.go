@@ -24,7 +24,7 @@ func LastActive(ctx context.Context, archive blobs.Archive) (clusterID string, c
 	}
 	snapshots := map[string][]Place{}
 	for _, s := range all {
-		if s.Complete {
+		if s.Complete && !s.IsGuest() {
 			clusterID = s.ClusterID
 			snapshots[clusterID] = append(snapshots[clusterID], s.Place)
 		}

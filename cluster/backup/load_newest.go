@@ -53,7 +53,12 @@ func (l *Loaded) before(incarnation, index uint64) bool {
 // newest tries the snapshots from the latest back to the caller's, because an older snapshot and its log can replace a
 // damaged snapshot.
 func (q *search) newest(ctx context.Context) (*Newest, error) {
-	all, readErr := List(ctx, q.log.archive, q.log.clusterID)
+	lineage, readErr := ListLineage(ctx, q.log.archive, q.current.Snapshot.ClusterID)
+	isOwn := func(s Stored) bool { return s.ClusterID == q.log.clusterID }
+	if readErr == nil && !slices.ContainsFunc(lineage.Snapshots, isOwn) { // The caller has chosen a guest outside the lineage.
+		lineage, readErr = ListLineage(ctx, q.log.archive, q.log.clusterID)
+	}
+	all := lineage.Snapshots
 	for _, s := range slices.Backward(all) {
 		found, err := q.loadFrom(ctx, s.Place)
 		if err != nil {
@@ -63,7 +68,7 @@ func (q *search) newest(ctx context.Context) (*Newest, error) {
 			if last := all[len(all)-1]; found.before(last.Incarnation, last.Index) {
 				found.Doubt = cmp.Or(readErr, found.Doubt)
 			}
-			found.Doubt = cmp.Or(found.Doubt, q.checkLaterIncarnation(ctx, found.Snapshot.Incarnation))
+			found.Doubt = cmp.Or(found.Doubt, q.checkLaterIncarnation(ctx, found.Snapshot.Incarnation), lineage.doubt())
 			return found, nil
 		}
 		readErr = cmp.Or(readErr, found.Doubt)

@@ -2,6 +2,7 @@ package backup
 
 import (
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 )
@@ -45,10 +46,19 @@ type Place struct {
 	File string
 }
 
+// SplitName splits a name after Prefix into its elements. A GuestID is one element.
+func SplitName(rest string) []string {
+	e := strings.Split(rest, "/")
+	if len(e) > 1 && strings.HasSuffix(e[0], GuestSuffix) {
+		return slices.Replace(e, 0, 2, e[0]+"/"+e[1])
+	}
+	return e
+}
+
 // parseName parses the name of a backup object. ok is false for any other name.
 func parseName(name string) (p Place, ok bool) {
 	rest, ok := strings.CutPrefix(name, Prefix)
-	e := strings.Split(rest, "/")
+	e := SplitName(rest)
 	if !ok || len(e) < 4 || e[0] == "" {
 		return p, false
 	}

@@ -21,6 +21,8 @@ type Selector struct {
 	// MaxIndex and MaxWallTime (Unix nanoseconds) are upper limits for the snapshot's state. Zero means no limit.
 	MaxIndex    uint64
 	MaxWallTime int64
+	// Lineage extends ClusterID to the snapshots of ListLineage.
+	Lineage bool
 }
 
 // Stored describes a snapshot in an archive from the listing alone, without reading its manifest.
@@ -75,7 +77,7 @@ func addStored(all []Stored, p Place, o blobs.Object) []Stored {
 
 // OpenBucket opens the snapshot that sel selects, with the log of the same incarnation. The caller must close it.
 func OpenBucket(ctx context.Context, archive blobs.Archive, sel Selector) (*Snapshot, error) {
-	all, err := List(ctx, archive, sel.ClusterID)
+	all, err := sel.list(ctx, archive)
 	if err != nil {
 		return nil, err
 	}
@@ -104,10 +106,22 @@ func OpenBucket(ctx context.Context, archive blobs.Archive, sel Selector) (*Snap
 	return nil, fmt.Errorf("open backup: %w", ErrNoSnapshot)
 }
 
+func (sel Selector) list(ctx context.Context, archive blobs.Archive) ([]Stored, error) {
+	if sel.Lineage && sel.ClusterID != "" {
+		l, err := ListLineage(ctx, archive, sel.ClusterID)
+		return l.Snapshots, err
+	}
+	all, err := List(ctx, archive, sel.ClusterID)
+	if sel.ClusterID == "" && sel.Name == "" {
+		all = slices.DeleteFunc(all, Stored.IsGuest)
+	}
+	return all, err
+}
+
 func checkSingleCluster(all []Stored) error {
 	var clusters []string
 	for _, s := range all {
-		if !slices.Contains(clusters, s.ClusterID) {
+		if !s.IsGuest() && !slices.Contains(clusters, s.ClusterID) {
 			clusters = append(clusters, s.ClusterID)
 		}
 	}

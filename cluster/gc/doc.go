@@ -23,7 +23,7 @@
 //     is cut off keeps the layers of its last state. The other stores do not wait. The key's row stays until all have deleted it.
 //   - GC-11: an orphan of this cluster's epoch is deleted only if the process that wrote it has sealed its attempt in this history,
 //     or if an operator has released it. No copy of the cluster therefore deletes a key that only another copy has recorded.
-//     The other orphans are counted as leftovers.
+//     The other orphans are counted as leftovers, as is the object of an abandoned upload from an earlier timeline.
 //   - A cycle resumes after the loss of the leader at any point, and completed work is counted once.
 //
 // # Non-guarantees

@@ -147,7 +147,7 @@ func (p *planner) planKeys(ctx context.Context) error {
 			case page.foreign.has(row.Key):
 				item.Reason = "it is under another cluster's epoch, which is kept unless you run `pontoon gc take-ownership --delete-epoch`"
 			case row.Stay.Leftover:
-				item.What, item.Reason = KeepLeftover, "its upload was open at a restart or a change of leader, and has expired"
+				item.What, item.Reason = KeepLeftover, "its upload was open at a restart or a change of leader, and was abandoned"
 			case row.Stay.IsDue():
 				item.What = DeleteKey
 				item.Reason = fmt.Sprintf("marked for deletion at index %d; the deletion delay has passed and no backup needs it",

@@ -87,7 +87,7 @@ func (s *snapshotSource) currentCluster(ctx context.Context, m replica.Marker) s
 	for _, stored := range all {
 		id := stored.ClusterID
 		replaced := m.HasPredecessor(id) || (id == m.Source().Cluster && holder != "")
-		if stored.Complete && (id == holder || !replaced) {
+		if stored.Complete && !stored.IsGuest() && (id == holder || !replaced) {
 			current = append(current, id)
 		}
 	}
@@ -105,10 +105,19 @@ func (s *snapshotSource) lastActiveCluster(ctx context.Context, unattended bool)
 	if err != nil {
 		return "" // Opening the snapshot reports the error, or asks for --cluster.
 	}
-	if (unattended && !concurrent) || s.isOwnedBy(ctx, id) {
+	if s.hasOnlyCluster(ctx, id) || (unattended && !concurrent) || s.isOwnedBy(ctx, id) {
 		return id
 	}
 	return ""
+}
+
+// hasOnlyCluster reports whether no other cluster has a complete snapshot in the location.
+func (s *snapshotSource) hasOnlyCluster(ctx context.Context, clusterID string) bool {
+	all, err := backup.List(ctx, s.archive, "")
+	isOther := func(stored backup.Stored) bool {
+		return stored.Complete && !stored.IsGuest() && stored.ClusterID != clusterID
+	}
+	return err == nil && !slices.ContainsFunc(all, isOther)
 }
 
 // isOwnedBy reports whether the location has a readable ownership marker that names the cluster.

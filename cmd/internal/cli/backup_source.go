@@ -39,7 +39,8 @@ func splitArchivePath(p string) (root string, sel backup.Selector, cut bool) {
 	if root == "" && strings.HasPrefix(p, "/") {
 		root = "/"
 	}
-	if rest := e[at+1:]; len(rest) > 0 {
+	if at+1 < len(e) {
+		rest := backup.SplitName(path.Join(e[at+1:]...))
 		sel.ClusterID = rest[0]
 		if len(rest) > 1 {
 			sel.Incarnation, _ = strconv.ParseUint(rest[1], 10, 64) // 0 selects any incarnation
@@ -68,7 +69,7 @@ func (s *snapshotSource) open(ctx context.Context, selection snapshotSelection, 
 	if clusterID != "" {
 		sel.ClusterID = clusterID
 	}
-	sel.MaxIndex, sel.MaxWallTime = to.Index, to.WallTime
+	sel.MaxIndex, sel.MaxWallTime, sel.Lineage = to.Index, to.WallTime, true
 	marker := s.readReplicaMarker(ctx)
 	if sel.ClusterID == "" && sel.Name == "" {
 		sel.ClusterID = s.currentCluster(ctx, marker)

@@ -13,6 +13,7 @@ import (
 	"github.com/pontoon-registry/pontoon/cmd/internal/server"
 	"github.com/pontoon-registry/pontoon/meta"
 	"github.com/pontoon-registry/pontoon/meta/kv"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
 // replayBackups adds the changes that only the backups have to the node. It warns of backups that it cannot use.
@@ -75,6 +76,7 @@ func (a *app) replayArchive(ctx context.Context, archive blobs.Archive, r *clust
 	if err != nil {
 		return notReplayed(err)
 	}
+	a.warnOfGuests(ctx, archive, system)
 	own := backup.Position{Incarnation: system.GetIncarnation(), Index: r.Applied}
 	id := r.ClusterID
 	last, err := backup.LastPosition(ctx, archive, id, own)
@@ -121,6 +123,17 @@ func (a *app) replayArchive(ctx context.Context, archive blobs.Archive, r *clust
 		return err
 	}
 	return fmt.Errorf("%w beyond entry %d: %w", cluster.ErrNotReplayed, intact, damage)
+}
+
+// warnOfGuests names the other recoveries that have run since the cluster's last backup.
+func (a *app) warnOfGuests(ctx context.Context, archive blobs.Archive, system *metav1.System) {
+	lineage, _ := backup.ListLineage(ctx, archive, system.GetClusterId()) // The replay reports an unreadable archive.
+	for _, id := range lineage.Later {
+		if id != backup.GuestID(system) {
+			_, _ = fmt.Fprintf(a.err, "warning: another disk was recovered before, and this recovery omits the changes since. "+
+				"To keep them, move the data directory aside and run `pontoon backup restore latest --cluster %s`\n", id)
+		}
+	}
 }
 
 // sharedSegments returns all segments that overlap the end of the node's log. Copies of a cluster may have archived the same range.

@@ -92,8 +92,8 @@ func (s *state) rejection() error {
 func New(ctx context.Context, cfg Config) *Guard {
 	g := &Guard{Ledger: cfg.Ledger, cfg: cfg, publishers: map[string]*publisher{}}
 	g.state.Store(&state{findings: &findings{}, replaced: make(chan struct{})})
-	g.refresh(ctx)
 	cfg.Node.SetComparing(true)
+	g.refresh(ctx)
 	return g
 }
 
@@ -108,6 +108,7 @@ func (g *Guard) update(change func(*state)) *state {
 	}
 	next.replaced = make(chan struct{})
 	g.state.Store(&next)
+	g.cfg.Node.SetComparing(!next.maySend() && next.cause == "")
 	close(before.replaced)
 	return &next
 }

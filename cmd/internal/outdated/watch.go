@@ -61,7 +61,6 @@ func (g *Guard) compareAtStart(ctx context.Context) bool {
 		return false
 	}
 	g.update(func(s *state) { s.attempted = true })
-	g.cfg.Node.SetComparing(false)
 	health.Done(ctx, nil, time.Time{})
 	return true
 }

@@ -10,6 +10,7 @@ import (
 	"sync"
 
 	"github.com/pontoon-registry/pontoon/blobs"
+	"github.com/pontoon-registry/pontoon/cluster/backup"
 	"github.com/pontoon-registry/pontoon/cluster/owner"
 )
 
@@ -86,7 +87,7 @@ func (p *probedArchive) ensureAccepted(ctx context.Context, name string) (overwr
 // hasEarlierBackups reports whether the location has other objects of the cluster that the object name belongs to. The
 // cluster ID is the second element of each name.
 func (p *probedArchive) hasEarlierBackups(ctx context.Context, name string) (bool, error) {
-	elements := strings.SplitAfterN(name, "/", 3)
+	elements := strings.SplitAfterN(strings.Replace(name, backup.GuestSuffix, "", 1), "/", 3)
 	for o, err := range p.List(ctx, strings.Join(elements[:min(2, len(elements))], ""), "") {
 		if err != nil || o.Key != name {
 			return err == nil, err
