@@ -1,11 +1,13 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"encoding/hex"
 	"errors"
 	"fmt"
 	"iter"
+	"slices"
 
 	"github.com/pontoon-registry/pontoon/blobs"
 	"github.com/pontoon-registry/pontoon/meta"
@@ -47,8 +49,22 @@ type Entry struct {
 
 // Segments lists all segments, ordered by first index and then by last index.
 func (l *Log) Segments(ctx context.Context) ([]Listed, error) {
+	all, err := l.segmentsIn(ctx, l.archive)
+	if err != nil {
+		return nil, err
+	}
+	for _, archive := range copiesOf(l.archive) {
+		copied, _ := l.segmentsIn(ctx, archive) // A copy that fails must not prevent a restore.
+		all = append(all, copied...)
+		slices.SortFunc(all, func(a, b Listed) int { return cmp.Compare(a.Name, b.Name) })
+		all = slices.CompactFunc(all, func(a, b Listed) bool { return a.Name == b.Name })
+	}
+	return all, nil
+}
+
+func (l *Log) segmentsIn(ctx context.Context, archive blobs.Archive) ([]Listed, error) {
 	var all []Listed
-	for o, err := range l.archive.List(ctx, logFolder(l.clusterID, l.incarnation), l.after) {
+	for o, err := range archive.List(ctx, logFolder(l.clusterID, l.incarnation), l.after) {
 		if err != nil {
 			return nil, fmt.Errorf("list log: %w", err)
 		}
@@ -149,7 +165,11 @@ func (s *Segment) entries(from, to uint64, yield func(Entry, error) bool) bool {
 
 // Read reads a whole segment and checks that its contents match its name.
 func (l *Log) Read(ctx context.Context, s Listed) (*Segment, error) {
-	body, err := l.archive.Get(ctx, s.Name)
+	return firstIntact(ctx, l.archive, copiesOf(l.archive), func(from blobs.Archive) (*Segment, error) { return l.readFrom(ctx, from, s) })
+}
+
+func (l *Log) readFrom(ctx context.Context, archive blobs.Archive, s Listed) (*Segment, error) {
+	body, err := archive.Get(ctx, s.Name)
 	if errors.Is(err, blobs.ErrNotFound) {
 		return nil, &FileError{File: s.Name, Err: ErrMissing}
 	}

@@ -133,6 +133,19 @@ func checkSingleCluster(all []Stored) error {
 
 // OpenStored opens the snapshot at p and checks that its manifest matches p.
 func OpenStored(ctx context.Context, archive blobs.Archive, p Place) (*Snapshot, error) {
+	s, err := firstIntact(ctx, archive, copiesOf(archive), func(from blobs.Archive) (*Snapshot, error) { return openAt(ctx, from, p) })
+	if err != nil {
+		return nil, err
+	}
+	s.source = &bucketSource{archive: archive, folder: p.Folder}
+	for _, other := range copiesOf(archive) {
+		s.copies = append(s.copies, &bucketSource{archive: other, folder: p.Folder})
+	}
+	s.log = OpenLog(archive, p.ClusterID, p.Incarnation)
+	return s, nil
+}
+
+func openAt(ctx context.Context, archive blobs.Archive, p Place) (*Snapshot, error) {
 	s, err := open(ctx, &bucketSource{archive: archive, folder: p.Folder})
 	if err != nil {
 		return nil, err
@@ -146,7 +159,6 @@ func OpenStored(ctx context.Context, archive blobs.Archive, p Place) (*Snapshot,
 	if m.Index != p.Index {
 		return nil, fmt.Errorf("open backup: %w", fileError(p.Folder+manifestName, ErrAltered, "it names index %d", m.Index))
 	}
-	s.log = OpenLog(archive, p.ClusterID, p.Incarnation)
 	return s, nil
 }
 

@@ -23,6 +23,7 @@ type source interface {
 // Snapshot is an open full snapshot with a verified manifest. It must be closed.
 type Snapshot struct {
 	source   source
+	copies   []source // see Fallback
 	manifest *Manifest
 	sha256   []byte
 	size     int64
@@ -168,11 +169,15 @@ func (c *chunkReader) Read(p []byte) (int, error) {
 
 // readChunk reads a chunk and verifies it against the manifest.
 func (s *Snapshot) readChunk(ctx context.Context, c Chunk) ([]byte, error) {
-	body, err := s.source.get(ctx, c.Name, c.Size+1)
+	return firstIntact(ctx, s.source, s.copies, func(from source) ([]byte, error) { return readChunkFrom(ctx, from, c) })
+}
+
+func readChunkFrom(ctx context.Context, from source, c Chunk) ([]byte, error) {
+	body, err := from.get(ctx, c.Name, c.Size+1)
 	if err != nil {
 		return nil, err
 	}
-	file := s.source.fullName(c.Name)
+	file := from.fullName(c.Name)
 	if int64(len(body)) < c.Size {
 		return nil, fileError(file, ErrTruncated, "it has %d bytes of %d", len(body), c.Size)
 	}

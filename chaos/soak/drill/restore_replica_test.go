@@ -97,9 +97,10 @@ func TestSavingLayersFallsBackToTheReplica(t *testing.T) {
 	}
 }
 
-func TestARestoreSuggestsTheReplicasCopyOfADamagedBackup(t *testing.T) {
+func TestARestoreUsesTheReplicasCopyOfADamagedBackup(t *testing.T) {
 	t.Parallel()
-	primary, section, images := harness.NewDirectory(t), harness.ReplicaYAML(harness.NewDirectory(t)), peerregistry.Images{}
+	primary, replica, images := harness.NewDirectory(t), harness.NewDirectory(t), peerregistry.Images{}
+	section := harness.ReplicaYAML(replica)
 	d, n := singleNode(t, primary, section)
 	for _, tag := range []string{"v1", "v2"} {
 		pushLayer(t, n, images, tag, 1000)
@@ -114,8 +115,18 @@ func TestARestoreSuggestsTheReplicasCopyOfADamagedBackup(t *testing.T) {
 	restored := d.Sibling("restored", section)
 	n = restored.Nodes[0]
 	expectOutput(t, n, false, "snapshot restore latest --from-replica", "--cluster")
+	expectOutput(t, n, false, "snapshot verify latest", filepath.Base(last))
+	unmounted := filepath.Join(t.TempDir(), "unmounted")
+	harness.Must(t, os.Rename(replica.Root, unmounted))
 	out := expectOutput(t, n, false, "snapshot restore latest", "first try its copy in the replica")
-	n.MustCLI(strings.Fields(regexp.MustCompile("backup restore [^`]*").FindString(out))...)
+	suggested := regexp.MustCompile("backup restore [^`]*").FindString(out)
+	expectOutput(t, n, false, suggested, "mount the replica")
+	harness.Must(t, os.Mkdir(replica.Root, 0o700))
+	expectOutput(t, n, false, suggested, "mount the replica")
+	harness.Must(t, os.RemoveAll(replica.Root))
+	harness.Must(t, os.Rename(unmounted, replica.Root))
+	d.Sibling("explicit", section).Nodes[0].MustCLI(strings.Fields(suggested)...)
+	n.MustCLI("backup", "restore", "latest")
 	restored.StartFirst()
 	images.ExpectAll(t, n.Name, harness.NewClient(n.URL()))
 }

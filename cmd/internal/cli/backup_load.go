@@ -20,6 +20,8 @@ type snapshotSelection struct {
 	src, to, cluster string
 	// unattended is true in a start script, where nobody can choose among several clusters.
 	unattended bool
+	// anyCopy allows reading a damaged file from the replica or another region. A verification must report it instead.
+	anyCopy bool
 }
 
 // openedSnapshot is an open snapshot, and the point in time up to which its log is replayed.
@@ -43,6 +45,9 @@ func (a *app) openSnapshot(ctx context.Context, c *config.Config, selection snap
 	source, err := openSnapshotSource(ctx, c, selection.src)
 	if err != nil {
 		return nil, withSnapshotExitCode(err)
+	}
+	if selection.anyCopy && isConfiguredSource(selection.src) {
+		source.addCopies(ctx, c)
 	}
 	source.decryptWith(a.warnOfPlain(keys))
 	snap, err := source.open(ctx, selection, target)

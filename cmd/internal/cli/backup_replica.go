@@ -20,7 +20,28 @@ import (
 
 // hasReplicaCopy reports whether there is a replica, and src refers to the configured backup location.
 func hasReplicaCopy(c *config.Config, src string) bool {
-	return c.Replica.Configured() && (src == latestSource || snapshotName.MatchString(src))
+	return c.Replica.Configured() && isConfiguredSource(src)
+}
+
+func isConfiguredSource(src string) bool { return src == latestSource || snapshotName.MatchString(src) }
+
+// addCopies opens the copies of the configured backup location, in the other regions or in the replica.
+func (s *snapshotSource) addCopies(ctx context.Context, c *config.Config) {
+	if regional, ok := s.archive.(*backup.Regional); ok {
+		for _, region := range regional.Available(ctx)[1:] {
+			s.copies = append(s.copies, region.Archive)
+		}
+	}
+	if !c.Replica.Configured() {
+		return
+	}
+	stored, err := server.OpenReplicaBackups(ctx, c)
+	if err != nil {
+		return // If a file is damaged, the error suggests --from-replica, which reports the cause.
+	}
+	closeSource := s.close
+	s.copies = append(s.copies, stored.Archive)
+	s.close = func() error { return errors.Join(closeSource(), stored.Close()) }
 }
 
 // replicaAdvice says how to use the backups in the replica. It is empty unless hasReplicaCopy.

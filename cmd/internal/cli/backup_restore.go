@@ -102,6 +102,7 @@ func (a *app) restoreSnapshot(ctx context.Context, opts snapshotRestoreOptions) 
 	if err != nil {
 		return err
 	}
+	opts.anyCopy = true
 	from, err := a.openSnapshot(ctx, source, opts.snapshotSelection) // first, so that nothing is written without the key
 	if err != nil {
 		return err

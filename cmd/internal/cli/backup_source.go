@@ -217,6 +217,7 @@ type snapshotSource struct {
 	directory *backup.Directory
 	keys      crypt.Keys
 	archive   blobs.Archive
+	copies    []blobs.Archive
 	objects   blobs.Objects
 	selector  backup.Selector
 	close     func() error
@@ -226,7 +227,11 @@ type snapshotSource struct {
 func (s *snapshotSource) decryptWith(keys crypt.Keys) {
 	s.keys = keys
 	if s.archive != nil {
-		s.archive = keys.Archive(s.archive)
+		fallback := backup.Fallback{Archive: keys.Archive(s.archive)}
+		for _, other := range s.copies {
+			fallback.Copies = append(fallback.Copies, keys.Archive(other))
+		}
+		s.archive = fallback
 	}
 }
 
