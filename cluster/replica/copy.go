@@ -263,9 +263,9 @@ func (t *term) copyLayer(ctx context.Context, l queuedLayer) error {
 	copied, replica := original, t.cfg.Replica
 	copied.Key = meta.ReplicaKey(l.GetKey())
 	reader := t.resuming(replica)
-	if fault, err := reader.Check(ctx, replica.Blobs, copied); err != nil {
+	if needed, err := t.target.needsCopy(ctx, reader, replica.Blobs, copied); err != nil {
 		return err
-	} else if fault == paced.Intact { // An earlier leader has copied it, or it was pushed there before a swap.
+	} else if !needed { // An earlier leader has copied it, or it was pushed there before a swap.
 		return t.copyToPrimary(ctx, l, original)
 	}
 	source, err := t.source(ctx, l.GetStore())
@@ -282,8 +282,8 @@ func (t *term) copyLayer(ctx context.Context, l queuedLayer) error {
 	if err != nil {
 		return err
 	}
-	if err := reader.Verify(ctx, replica.Blobs, copied); err != nil {
-		return fmt.Errorf("read its copy back: %w", err)
+	if err := t.target.readBack(ctx, reader, replica.Blobs, copied); err != nil {
+		return err
 	}
 	t.copiedBytes.Add(l.size)
 	return nil

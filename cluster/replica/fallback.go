@@ -91,6 +91,9 @@ func undecided(err, copyErr error) error {
 	if errors.Is(copyErr, blobs.ErrNotFound) || errors.Is(err, blobs.ErrUnavailable) {
 		return err
 	}
+	if blobs.IsUnreadable(err) && blobs.IsUnreadable(copyErr) {
+		return err
+	}
 	return fmt.Errorf("the layer can be read neither from the store nor from a copy: %w", blobs.ErrUnavailable)
 }
 

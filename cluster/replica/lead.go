@@ -64,6 +64,7 @@ type term struct {
 	predecessors []owner.Ownership
 	system       *metav1.System
 	backups      backup.Copier
+	target       targetChecker
 	// swapped is true if the stores have ever exchanged their roles, and swapping is true while they do.
 	swapped, swapping bool
 	// filled is the index at the end of the term's first comparison, or 0. Until then, the store may be an older copy of the

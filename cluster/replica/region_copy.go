@@ -183,11 +183,12 @@ func (r *Regions) download(ctx context.Context, d *download) error {
 	}
 	checkpoints := job.Checkpoints{Ledger: r.cfg.Ledger, Actor: regionActor, Scope: fmt.Sprint("region ", store.ID)}
 	verifier := unlimited.Resuming(checkpoints, 0)
-	fault, err := verifier.Check(ctx, store.Blobs, d.Layer)
+	target := &r.watched[d.region].target
+	needed, err := target.needsCopy(ctx, verifier, store.Blobs, d.Layer)
 	if err != nil {
 		return err
 	}
-	if fault != paced.Intact {
+	if needed {
 		source := &bufferingSource{Source: regionSource{store.Blobs, r}, r: r, d: d}
 		defer source.close()
 		err := d.reader.Resuming(checkpoints, 0).CopyKey(ctx, store.Keys, source, d.Layer)
@@ -197,8 +198,8 @@ func (r *Regions) download(ctx context.Context, d *download) error {
 		if err != nil {
 			return err
 		}
-		if err := verifier.Verify(ctx, store.Blobs, d.Layer); err != nil {
-			return fmt.Errorf("read its copy back: %w", err)
+		if err := target.readBack(ctx, verifier, store.Blobs, d.Layer); err != nil {
+			return err
 		}
 		r.copiedBytes.Add(d.Size)
 	}

@@ -46,6 +46,7 @@ type watchedStore struct {
 	last atomic.Pointer[probeResult]
 	// suspects holds the layers whose reads have indicated damage, until they are checked.
 	suspects damagedKeys
+	target   targetChecker
 }
 
 // probeResult is what a store has responded to a probe.

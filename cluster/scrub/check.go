@@ -162,8 +162,8 @@ func (b *batch) repairImported(ctx context.Context, l meta.ScrubLayer) error {
 	return nil
 }
 
-// checkCopy verifies the replica's copy of an intact layer, and notes a damaged one. A missing copy is noted only if no
-// copies were queued. Otherwise the replica's daily comparison finds it.
+// checkCopy verifies the replica's copy of an intact layer, and notes a damaged or unreadable one. A missing copy is noted only
+// if no copies were queued. Otherwise the replica's daily comparison finds it.
 func (b *batch) checkCopy(ctx context.Context, l meta.ScrubLayer) {
 	if b.replicaID == "" || !b.cfg.Replica.Verify || l.GetLost() || b.replicaFailed.Load() {
 		return
@@ -176,13 +176,8 @@ func (b *batch) checkCopy(ctx context.Context, l meta.ScrubLayer) {
 		b.replicaFailed.Store(true)
 		return
 	}
-	if err != nil {
-		b.cfg.Log.WarnContext(ctx, "the scrub failed to read a blob in the replica",
-			"digest", l.Digest.String(), "key", l.GetKey(), "error", err)
-		return
-	}
-	b.cfg.Log.WarnContext(ctx, "a blob is missing or damaged in the replica, and is copied again",
-		"digest", l.Digest.String(), "key", l.GetKey())
+	b.cfg.Log.WarnContext(ctx, "a blob is missing, damaged or unreadable in the replica, and is copied again",
+		"digest", l.Digest.String(), "key", l.GetKey(), "error", err)
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.badCopies = append(b.badCopies, &metav1.ReplicaCopy{Store: l.GetStore(), Key: l.GetKey()})

@@ -32,7 +32,7 @@ type store struct {
 	*mem.Store
 	reads atomic.Int64
 	down  atomic.Bool
-	// unreadable holds the keys whose reads fail until they are written again.
+	// unreadable holds the keys whose reads fail until they are written again. A value may be the error.
 	unreadable sync.Map
 }
 
@@ -44,7 +44,10 @@ func (s *store) probe(context.Context) error {
 }
 
 func (s *store) Open(ctx context.Context, key string, offset, length int64) (io.ReadCloser, error) {
-	if _, found := s.unreadable.Load(key); found {
+	if value, found := s.unreadable.Load(key); found {
+		if err, ok := value.(error); ok {
+			return nil, err
+		}
 		return nil, errors.New("input/output error")
 	}
 	s.reads.Add(1)

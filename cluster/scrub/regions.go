@@ -10,6 +10,7 @@ import (
 
 	"github.com/pontoon-registry/pontoon/blobs"
 	"github.com/pontoon-registry/pontoon/blobs/paced"
+	"github.com/pontoon-registry/pontoon/cluster/internal/job"
 	"github.com/pontoon-registry/pontoon/meta"
 	"github.com/pontoon-registry/pontoon/meta/health"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
@@ -66,12 +67,19 @@ func (b *batch) readCopies(ctx context.Context, l meta.ScrubLayer, stores []*met
 	}
 	checks.Wait()
 	return slices.DeleteFunc(results, func(r copyResult) bool {
-		unavailable := errors.Is(r.err, blobs.ErrUnavailable)
+		unavailable := errors.Is(r.err, blobs.ErrUnavailable) && !b.responds(ctx, r.store, l)
 		if unavailable && b.warnedPass.Swap(b.note.GetPass()) != b.note.GetPass() {
 			b.cfg.Log.WarnContext(ctx, "the scrub skips the copies in unavailable stores", "region", r.store.GetRegion(), "error", r.err)
 		}
 		return unavailable
 	})
+}
+
+// responds reports whether a store handles the read of another key, because a store may fail with 5xx for only one object.
+func (b *batch) responds(ctx context.Context, store *metav1.RegionStore, l meta.ScrubLayer) bool {
+	unused := blobs.Name{Epoch: b.epoch, Upload: job.NewID(), Attempt: job.NewID()}
+	_, err := b.cfg.Regions.Check(ctx, store.GetId(), b.note.GetPass(), layerAt(unused.Key(0), l))
+	return err == nil
 }
 
 // checkRegions is check for a layer in regional stores. It verifies the recorded copies, and has the damaged ones replaced.
@@ -80,9 +88,12 @@ func (b *batch) checkRegions(ctx context.Context, l meta.ScrubLayer) error {
 		return b.searchRegions(ctx, l)
 	}
 	results := b.readCopies(ctx, l, b.regions.Holders(l.Blob))
+	hasIntact := slices.ContainsFunc(results, copyResult.isIntact)
 	var failed error
 	for _, r := range results {
-		if r.err == nil && r.fault != paced.Intact {
+		damaged := r.err == nil && r.fault != paced.Intact
+		replaceable := hasIntact && blobs.IsUnreadable(r.err) // The last copy may become readable again.
+		if damaged || replaceable {
 			r.err = b.dropCopy(ctx, l, r.store)
 		}
 		if r.err != nil {
@@ -92,7 +103,7 @@ func (b *batch) checkRegions(ctx context.Context, l meta.ScrubLayer) error {
 	if failed != nil {
 		return failed
 	}
-	if slices.ContainsFunc(results, copyResult.isIntact) {
+	if hasIntact {
 		b.addIntact(l, false)
 		return nil
 	}

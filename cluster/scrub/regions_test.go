@@ -5,6 +5,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/pontoon-registry/pontoon/blobs"
 	"github.com/pontoon-registry/pontoon/blobs/paced"
 	"github.com/pontoon-registry/pontoon/meta"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
@@ -121,5 +122,21 @@ func TestALeaderWithoutRegionalSettingsMarksNothingAsLost(t *testing.T) {
 		f.request(&metav1.RequestScrub{})
 		f.await("the problem", func(s *adminv1.ScrubStatus) bool { return s.GetProblem() != "" })
 		r.expectCopies(l, "eu", "us")
+	})
+}
+
+// SCRUB-7
+func TestAnUnreadableCopyIsDroppedOnlyIfAnotherRegionIsIntact(t *testing.T) {
+	run(t, func(_ *testing.T, f *fixture) {
+		r := f.addRegions()
+		one, both, failing := r.pushToBoth("one"), r.pushToBoth("both"), r.pushToBoth("status 500")
+		f.second.unreadable.Store(one.key, true)
+		f.primary.unreadable.Store(both.key, true)
+		f.second.unreadable.Store(both.key, true)
+		f.second.unreadable.Store(failing.key, blobs.ErrUnavailable)
+		f.lead()
+		f.expectDamage(f.scrub(), map[layer]string{both: "error", failing: "error"})
+		r.expectCopies(one, "eu")
+		r.expectCopies(both, "eu", "us")
 	})
 }

@@ -324,3 +324,17 @@ func TestAPassContinuesWithoutAnUnavailableImportedStore(t *testing.T) {
 		f.expectDamage(f.status(), want)
 	})
 }
+
+// SCRUB-7
+func TestAnUnreadableCopyIsQueuedAgain(t *testing.T) {
+	run(t, func(t *testing.T, f *fixture) {
+		f.addReplica()
+		l := f.push("layer")
+		f.replicate(l)
+		f.second.unreadable.Store(l.key, true)
+		f.lead()
+		if s := f.scrub(); s.GetLast().GetRecopied() != 1 || len(f.queuedCopies()) != 1 {
+			t.Errorf("queued %v after %v", f.queuedCopies(), s)
+		}
+	})
+}

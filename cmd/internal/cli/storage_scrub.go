@@ -66,7 +66,7 @@ func newStorageScrub(a *app) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return errors.Join(a.showScrubResult(cmd.Context(), status), a.checkRegionsScrubbed(cmd.Context()))
+			return a.showScrubResult(cmd.Context(), status)
 		},
 	}
 	cmd.Flags().BoolVar(&wait, "wait", false,
@@ -126,19 +126,31 @@ func (a *app) showScrubResult(ctx context.Context, s *adminv1.ScrubStatus) error
 		}
 		s.Damaged, s.MoreDamaged = append(s.Damaged, next.GetDamaged()...), next.GetMoreDamaged()
 	}
+	skipped := a.checkRegionsScrubbed(ctx)
 	err := a.show(s, func(w io.Writer) {
 		writeDamagedLayers(w, s)
 		verb.Say(w, "checked %s", describeScrubTotals(s.GetLast()))
-		if s.GetDamagedLayers() == 0 {
-			verb.Say(w, "no damage remains")
+		if s.GetDamagedLayers() == 0 && skipped == nil {
+			verb.Say(w, "%s", a.describeScrubbedCopies(ctx, s.GetLast()))
 		}
 	})
 	if err != nil || s.GetDamagedLayers() == 0 {
-		return err
+		return errors.Join(err, skipped)
 	}
-	err = fmt.Errorf("damage remains in %s: push an image that contains a missing or corrupt layer again, to any repository",
+	err = fmt.Errorf("damage remains in %s: push an image that contains a damaged layer again, to any repository",
 		verb.Count(s.GetDamagedLayers(), "layer"))
-	return &exitError{exitFailure, err}
+	return errors.Join(&exitError{exitFailure, err}, skipped)
+}
+
+// describeScrubbedCopies returns the result of a pass that has found an intact copy of every layer.
+func (a *app) describeScrubbedCopies(ctx context.Context, pass *adminv1.ScrubPass) string {
+	if pass.GetRecopied() > 0 {
+		return "every layer has an intact copy, and the bad copies are queued for replacement: see `pontoon storage status`"
+	}
+	if res, err := a.storageStatus(ctx); err != nil || len(res.GetReplica().GetProblems()) > 0 {
+		return "every layer has an intact copy, but the replica may not have been checked: see `pontoon storage status`"
+	}
+	return "no damage remains"
 }
 
 // checkRegionsScrubbed returns an error if a region's store is unavailable, because a pass skips it.
