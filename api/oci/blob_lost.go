@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"strings"
 
 	"github.com/pontoon-registry/pontoon/api/push"
 	"github.com/pontoon-registry/pontoon/blobs"
@@ -96,6 +97,9 @@ func (b storedBlob) diagnose(err error) error {
 	size, serr := store.Stat(ctx, b.row.GetKey())
 	reason := ""
 	switch {
+	case blobs.IsUnreadable(err) && (serr != nil || size == b.row.GetSize()):
+		b.noteUnreadable(ctx, store)
+		return err
 	case serr != nil:
 		return err
 	case size != b.row.GetSize():
@@ -116,6 +120,26 @@ func (b storedBlob) diagnose(err error) error {
 		return err
 	}
 	return lost
+}
+
+// noteUnreadable records a read error as the scrub would, so that a push or a pull-through cache replaces the blob. It records nothing
+// unless a second read fails too, and the store's ownership marker is readable. The scrub covers imported stores.
+func (b storedBlob) noteUnreadable(ctx context.Context, store blobs.Source) {
+	if b.stale || b.Standby || b.row.GetStore() != b.StoreName || b.pushService.CheckReachable(ctx, b.digest) != nil {
+		return
+	}
+	_, readErr := b.reread(ctx, store)
+	if !blobs.IsUnreadable(readErr) || b.Owned == nil || b.Owned(ctx) != nil {
+		return
+	}
+	text := readErr.Error()
+	note := &metav1.NoteScrub{Findings: []*metav1.ScrubFinding{{
+		Digest: b.digest.Bytes(), Store: b.row.GetStore(), Key: b.row.GetKey(),
+		Fault: metav1.ScrubFault_SCRUB_FAULT_ERROR, Error: strings.ToValidUTF8(text[:min(len(text), meta.MaxScrubText)], ""),
+	}}}
+	_, err := b.pusher(pullsActor()).Propose(ctx, &metav1.Command{Kind: &metav1.Command_NoteScrub{NoteScrub: note}})
+	b.Log.ErrorContext(ctx, "blob is unreadable: fix the store, or push the blob again, to any repository",
+		"digest", b.digest.String(), "key", b.row.GetKey(), "recorded", err == nil)
 }
 
 // corruptionRereads is how often a blob is reread before it is considered corrupt.

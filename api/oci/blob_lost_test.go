@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/pontoon-registry/pontoon/blobs"
+	"github.com/pontoon-registry/pontoon/blobs/blobstest"
 	"github.com/pontoon-registry/pontoon/meta"
 )
 
@@ -251,4 +252,41 @@ func TestCorruptBlobResponseIsNeverComplete(t *testing.T) {
 			})
 		}
 	}
+}
+
+func TestAPushReplacesAnUnreadableBlob(t *testing.T) {
+	var denied atomic.Bool
+	r := newRig(t, func(c *Config) {
+		c.Owned = func(context.Context) error {
+			if denied.Load() {
+				return errors.New("access denied")
+			}
+			return nil
+		}
+	})
+	store := blobstest.NewFaulty(r.store.Store)
+	r.store.Store = store
+	data := content("x", 1000)
+	d := r.pushBlob("old", data)
+	path := "/v2/old/blobs/" + d
+	store.Set(blobstest.Fault{Action: "open", Before: errors.New("the encryption key does not exist")})
+	denied.Store(true)
+	r.do("GET", path, nil)
+	r.want(r.do("HEAD", path, nil), 200)
+
+	denied.Store(false)
+	r.do("GET", path, nil)
+	r.want(r.do("HEAD", path, nil), 404)
+	r.want(r.do("POST", "/v2/new/blobs/uploads/?from=old&mount="+d, nil), 202)
+	store.Set()
+	r.want(r.do("GET", path, nil), 200) // It was not marked as lost.
+
+	for object := range store.List(t.Context(), "", "") {
+		if err := store.Delete(t.Context(), object.Key); err != nil {
+			t.Fatal(err)
+		}
+	}
+	r.pushBlob("new", data)
+	r.want(r.do("HEAD", path, nil), 200)
+	r.want(r.do("GET", path, nil), 200)
 }

@@ -65,7 +65,7 @@ func (c *call) lookupBlob(d meta.Digest, head bool) (b *metav1.Blob, renew bool,
 		}
 		return err
 	})
-	if err == nil && head && c.Regions != nil && c.proxied == nil && c.mayPush() {
+	if err == nil && head && !c.Standby && c.proxied == nil && c.mayPush() {
 		err = c.pushService.CheckReachable(c.r.Context(), d)
 	}
 	return b, renew, err

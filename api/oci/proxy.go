@@ -148,14 +148,24 @@ func (c *call) proxySignatures(before *manifestInfo) (*manifestInfo, error) {
 	return info, err
 }
 
-// proxyBlob takes the result of lookupBlob and fetches a missing blob. A HEAD requests only the size.
+// proxyBlob takes the result of lookupBlob and fetches a blob that is missing or cannot be read.
 func (c *call) proxyBlob(d meta.Digest, row *metav1.Blob, lookupErr error) (*metav1.Blob, error) {
-	if !c.shouldFetch(lookupErr) {
-		if lookupErr == nil {
-			c.countProxied(true, row.GetSize())
-		}
-		return row, lookupErr
+	if c.shouldFetch(lookupErr) {
+		return c.fetchBlob(d)
 	}
+	if lookupErr != nil {
+		return nil, lookupErr
+	}
+	if c.r.Method == http.MethodHead || !c.shouldFetch(c.pushService.CheckReachable(c.r.Context(), d)) {
+		c.countProxied(true, row.GetSize())
+	} else if fetched, err := c.fetchBlob(d); err == nil { // Without the upstream, the stored copy is still worth a try.
+		row = fetched
+	}
+	return row, nil
+}
+
+// fetchBlob starts the download of a blob from the upstream. A HEAD requests only the size.
+func (c *call) fetchBlob(d meta.Digest) (row *metav1.Blob, err error) {
 	sibling, err := c.readableSibling(d)
 	if err != nil {
 		return nil, err

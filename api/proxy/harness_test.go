@@ -139,6 +139,7 @@ func (w *testCluster) start(id string, configured *metav1.Proxy) *node {
 		}
 		return nil
 	}
+	c.Owned = func(context.Context) error { return nil }
 	c.AgentRedirect = func(r *http.Request, _ string, _ int64) string { return r.Header.Get("Agent") }
 	handler, err := oci.New(c)
 	w.must(err)

@@ -170,9 +170,11 @@ type download struct {
 func (dl *download) run(ctx context.Context, markReady func()) (err error) {
 	var source string
 	var row *metav1.Blob
+	unusable := dl.unusableKey(ctx)
 	present := func(v *meta.View) (_ bool, err error) {
 		source, row, err = v.Proxies().Sibling(dl.from, dl.digest)
-		return exists(err)
+		found, err := exists(err)
+		return found && row.GetKey() != unusable, err
 	}
 	if dl.size, err = dl.stat(ctx, dl.digest); err != nil { // even if another repository has it, the upstream must confirm it (PROXY-5)
 		return err
@@ -218,6 +220,19 @@ func (dl *download) run(ctx context.Context, markReady func()) (err error) {
 		}
 	}
 	return nil
+}
+
+// unusableKey returns the storage key of the layer if it is stored but cannot be read, and otherwise "".
+func (dl *download) unusableKey(ctx context.Context) string {
+	var row *metav1.Blob
+	err := dl.viewLocal(ctx, func(v *meta.View) (err error) {
+		row, err = v.BlobLocation(dl.digest)
+		return err
+	})
+	if err != nil || dl.repo.CheckReachable(ctx, dl.digest) == nil {
+		return ""
+	}
+	return row.GetKey()
 }
 
 func (dl *download) layer(open func(ctx context.Context, offset, length int64) (io.ReadCloser, error)) blobs.Layer {

@@ -2,6 +2,7 @@ package proxy_test
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -278,5 +279,21 @@ func TestALayerThatTheStoreHasLostIsFetchedAgain(t *testing.T) {
 		w.nodes[0].want(503, http.MethodGet, blobPath("hub/app", d))
 		w.nodes[0].layer("hub/app", d)
 		w.wantStored("hub/app", d)
+	})
+}
+
+func TestAnUnreadableLayerIsFetchedAgain(t *testing.T) {
+	run(t, func(w *testCluster) {
+		d := w.up.AddBlob("app", randomLayer(1))
+		w.nodes[0].layer("hub/app", d)
+		synctest.Wait()
+		w.store.Set(blobstest.Fault{Action: "open", Before: errors.New("the encryption key does not exist")})
+		w.nodes[0].do(http.MethodGet, blobPath("hub/app", d))
+		w.store.Set()
+		for range 2 {
+			w.nodes[1].layer("hub/app", d)
+			synctest.Wait()
+		}
+		w.equal("stored again", w.store.Calls("finish"), 1)
 	})
 }

@@ -43,14 +43,17 @@ func findStore(stores []RegionStore, id uint64) (RegionStore, bool) {
 	return RegionStore{}, false
 }
 
-// CheckReachable returns KIND_UNKNOWN if only unreachable regions have a blob, and a push could store it again. A client that
-// asks whether it may skip the blob must get this error. Whether d exists is the caller's concern.
+// CheckReachable returns KIND_UNKNOWN if a blob is unreadable or only unreachable regions have it, and a push could store it again.
+// A client that asks whether it may skip the blob must get this error. Whether d exists is the caller's concern.
 func (p *Pusher) CheckReachable(ctx context.Context, d meta.Digest) error {
+	state, err := readCopies(ctx, p.cfg.Ledger, d)
+	if state.unreadable {
+		return meta.Refuse(metav1.Kind_KIND_UNKNOWN, metav1.Noun_NOUN_BLOB, "blob %s: the store cannot read it; push it again", d)
+	}
 	regions := p.cfg.Regions
 	if regions == nil {
 		return nil
 	}
-	state, err := readCopies(ctx, p.cfg.Ledger, d)
 	if err != nil || state.blob.GetStore() != p.cfg.StoreName || regions.Reachable(ctx, state.blob) || len(targets(ctx, regions)) == 0 {
 		return nil
 	}
@@ -98,5 +101,5 @@ func (a *Attempt) needsSecondCopy(ctx context.Context) bool {
 		return true
 	}
 	state, err := readCopies(ctx, a.cfg.Ledger, a.claimed)
-	return err != nil || state.lacking || state.blob.GetStore() != a.cfg.StoreName
+	return err != nil || state.lacking || state.unreadable || state.blob.GetStore() != a.cfg.StoreName
 }

@@ -36,15 +36,16 @@ func withReserve(ctx context.Context) (context.Context, context.CancelFunc) {
 
 // copyState describes the copies of a blob according to this node's state.
 type copyState struct {
-	blob    *metav1.Blob
-	stores  meta.RegionStores
-	lacking bool
+	blob                *metav1.Blob
+	stores              meta.RegionStores
+	lacking, unreadable bool
 }
 
 func readCopies(ctx context.Context, ledger meta.Ledger, d meta.Digest) (s copyState, err error) {
 	err = ledger.View(ctx, meta.Read{Local: true}, func(v *meta.View) (err error) {
 		if s.blob, err = v.BlobLocation(d); err == nil {
 			s.stores, s.lacking = v.RegionStores(), v.LacksCopies(s.blob)
+			s.unreadable = v.Unreadable(d)
 		}
 		return err
 	})
