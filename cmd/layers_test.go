@@ -133,7 +133,7 @@ var allowedImports = map[string][]string{
 	"cmd/internal/pkgindex":      {"cmd/internal/sbom", "cluster/pace", "blobs", "meta", "meta/*", "proto/*"},
 	"cmd/internal/denials":       {"api/redact", "meta", "meta/policy", "proto/*"},
 	"chaos/kube/e2e":             {},
-	"blobs/gcs":                  {"blobs", "blobs/s3"},
+	"blobs/gcs":                  {"blobs", "blobs/internal/objstore", "blobs/s3"},
 	"api/internal/budget":        {"meta", "proto/*"},
 	"api/internal/apidoc":        {},
 	"api/internal/passwords":     {},

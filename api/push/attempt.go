@@ -308,6 +308,10 @@ func (a *Attempt) wrapIfLost(err error) error {
 	return lostUpload(a.id, err)
 }
 
+// FlushSecondCopy waits until another region's store has the received bytes. Call it before a Keep with a short deadline, which would
+// discard a copy that is still crossing a slow link. No more bytes may be received afterwards.
+func (a *Attempt) FlushSecondCopy(ctx context.Context) { a.second.close(ctx) }
+
 // Keep closes the writer and saves all progress for a later attempt.
 func (a *Attempt) Keep(ctx context.Context) error {
 	if a.out == nil {

@@ -374,3 +374,19 @@ func TestRejectedUploadIsDeletedFromBothStores(t *testing.T) {
 		}
 	})
 }
+
+func TestASlowSecondCopyOutlastsTheDeadlineOfTheSave(t *testing.T) {
+	withRegions(t, "patch", 8, func(r *regionRig, eu, us, _ *regionNode) {
+		arrived, id := make(chan struct{}), eu.open()
+		us.store.Set(blobstest.Fault{Action: "close", Wait: arrived})
+		time.AfterFunc(time.Minute, func() { close(arrived) })
+		a := eu.attempt(id, -1)
+		must(r.t, a.Receive(r.t.Context(), strings.NewReader(numbers())))
+		a.FlushSecondCopy(r.t.Context())
+		ctx, cancel := context.WithTimeout(r.t.Context(), cleanupTimeout)
+		defer cancel()
+		must(r.t, a.Keep(ctx))
+		must(r.t, eu.finish(id, numbers()))
+		r.wantCopies(numbers(), "eu us", 0)
+	})
+}

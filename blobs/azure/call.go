@@ -18,8 +18,7 @@ const firstRetryDelay, maxRetryDelay = 200 * time.Millisecond, 3 * time.Second
 
 // withDeadline limits ctx to the time for a call that transfers size bytes.
 func (s *Store) withDeadline(ctx context.Context, size int64) (context.Context, context.CancelFunc) {
-	timeout := s.config.CallTimeout + time.Duration(size/objstore.MinBytesPerSecond)*time.Second
-	return context.WithTimeoutCause(ctx, timeout, objstore.ErrCallTimeout)
+	return objstore.WithTimeout(ctx, s.config.CallTimeout, size, objstore.ErrCallTimeout)
 }
 
 // callOnce runs fn within the concurrency limit, with a deadline that allows for transferring size bytes, and translates its

@@ -12,6 +12,7 @@ import (
 	"github.com/Azure/azure-sdk-for-go/sdk/storage/azblob/container"
 	"github.com/Azure/azure-sdk-for-go/sdk/storage/azblob/service"
 
+	"github.com/pontoon-registry/pontoon/blobs/internal/objstore"
 	"github.com/pontoon-registry/pontoon/blobs/outbound"
 	"github.com/pontoon-registry/pontoon/blobs/pemfile"
 )
@@ -54,7 +55,10 @@ func newTransports(c Config) (transports, error) {
 
 // withoutRedirects returns a client that sends credentials to the configured address only.
 func withoutRedirects(t *http.Transport) *http.Client {
-	return &http.Client{Transport: t, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
+	return &http.Client{
+		Transport:     objstore.Transport{Transport: t},
+		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
+	}
 }
 
 func (t transports) closeIdleConnections() {

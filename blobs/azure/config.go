@@ -48,7 +48,7 @@ type Config struct {
 	// MaxAttempts [maxattempts] is the maximum number of tries for a retryable call. Default: 4; range: 1 to 20.
 	MaxAttempts int
 	// CallTimeout [calltimeout] limits a call, including its retries. A call gets an extra second for every 256 KiB that
-	// it transfers. Default: 15 s; range: 1 s to 10 min.
+	// it transfers, and its time restarts whenever it transfers bytes. Default: 15 s; range: 1 s to 10 min.
 	CallTimeout time.Duration
 	// ReadTimeout [readtimeout] is how long a read from a stream may wait for data. Default: 60 s; range: 1 s to 10 min.
 	ReadTimeout time.Duration

@@ -14,11 +14,10 @@ import (
 	"time"
 
 	"github.com/pontoon-registry/pontoon/blobs"
+	"github.com/pontoon-registry/pontoon/blobs/internal/objstore"
 )
 
 const (
-	// minBytesPerSecond is the lowest transfer rate that timeouts allow for.
-	minBytesPerSecond = 256 << 10
 	// maxMetadata limits a response that is not the content of an object, in bytes.
 	maxMetadata = 1 << 20
 	// firstBackoff and maxBackoff limit the delay before a retry, which doubles with each try.
@@ -62,8 +61,7 @@ func (s *Store) objectURL(key string) string {
 // connection errors, with exponential backoff and jitter. r must be idempotent or have a precondition. If the precondition
 // fails after a try whose outcome is unknown, that try may be the cause, and do returns its error (GCS-2).
 func (s *Store) do(ctx context.Context, r request) (response, error) {
-	timeout := s.config.CallTimeout + r.extraTime + time.Duration((int64(len(r.body))+r.download)/minBytesPerSecond)*time.Second
-	ctx, cancel := context.WithTimeoutCause(ctx, timeout, errCallTimeout)
+	ctx, cancel := objstore.WithTimeout(ctx, s.config.CallTimeout+r.extraTime, int64(len(r.body))+r.download, errCallTimeout)
 	defer cancel()
 	var uncertain error
 	for try := 1; ; try++ {

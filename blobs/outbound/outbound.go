@@ -92,6 +92,15 @@ func unacknowledgedFor(conn net.Conn) time.Duration {
 	return readAckDelay(raw)
 }
 
+// Queued returns the number of written bytes that the peer of a TCP connection has not acknowledged. It is 0 outside Linux.
+func Queued(conn net.Conn) int {
+	raw := rawConn(conn)
+	if raw == nil {
+		return 0
+	}
+	return readQueued(raw)
+}
+
 // rawConn returns the TCP socket of conn, or nil.
 func rawConn(conn net.Conn) syscall.RawConn {
 	if secure, ok := conn.(*tls.Conn); ok {

@@ -26,6 +26,14 @@ func readAckDelay(conn syscall.RawConn) (delay time.Duration) {
 	return delay
 }
 
+// readQueued implements Queued.
+func readQueued(conn syscall.RawConn) (bytes int) {
+	_ = conn.Control(func(fd uintptr) { // A closed connection has no queue.
+		bytes, _ = unix.IoctlGetInt(int(fd), unix.SIOCOUTQ)
+	})
+	return bytes
+}
+
 // setLowWater sets how many bytes make a socket readable. Lowering it wakes a waiting reader since Linux 4.18. See socket(7).
 func setLowWater(conn syscall.RawConn, bytes int) {
 	_ = conn.Control(func(fd uintptr) { // The next read reports a closed connection.

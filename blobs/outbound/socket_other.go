@@ -14,3 +14,5 @@ func setAckTimeout(_, _ string, _ syscall.RawConn) error { return nil }
 func readAckDelay(syscall.RawConn) time.Duration { return 0 }
 
 func setLowWater(syscall.RawConn, int) {}
+
+func readQueued(syscall.RawConn) int { return 0 }

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"time"
 
 	awshttp "github.com/aws/aws-sdk-go-v2/aws/transport/http"
 	"github.com/aws/smithy-go"
@@ -21,8 +20,7 @@ var errCallTimeout = objstore.ErrCallTimeout
 // call runs fn within the concurrency limit, with a deadline that allows for transferring size bytes, and translates its
 // error.
 func (b *bucket) call(ctx context.Context, size int64, fn func(context.Context) error) error {
-	limit := b.config.CallTimeout + time.Duration(size/objstore.MinBytesPerSecond)*time.Second
-	ctx, cancel := context.WithTimeoutCause(ctx, limit, errCallTimeout)
+	ctx, cancel := objstore.WithTimeout(ctx, b.config.CallTimeout, size, errCallTimeout)
 	defer cancel()
 	select {
 	case b.calls <- struct{}{}:

@@ -19,6 +19,7 @@ import (
 	smithy "github.com/aws/smithy-go/middleware"
 
 	"github.com/pontoon-registry/pontoon/blobs"
+	"github.com/pontoon-registry/pontoon/blobs/internal/objstore"
 	"github.com/pontoon-registry/pontoon/blobs/outbound"
 	"github.com/pontoon-registry/pontoon/blobs/pemfile"
 )
@@ -34,7 +35,7 @@ func newClient(ctx context.Context, c Config) (*s3.Client, *http.Client, error) 
 		return nil, nil, err
 	}
 	httpClient := &http.Client{
-		Transport: closingTransport{transport},
+		Transport: closingTransport{objstore.Transport{Transport: transport}},
 		// The SDK must see redirects, which indicate that the bucket is in another region.
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}

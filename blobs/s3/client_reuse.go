@@ -1,10 +1,14 @@
 package s3
 
-import "net/http"
+import (
+	"net/http"
+
+	"github.com/pontoon-registry/pontoon/blobs/internal/objstore"
+)
 
 // closingTransport prevents the reuse of a connection on which a PUT has failed with 412. MinIO before October 2025 closes that
 // connection without notice (minio/minio#21651), and a conditional write that is sent on it cannot be retried.
-type closingTransport struct{ *http.Transport }
+type closingTransport struct{ objstore.Transport }
 
 // RoundTrip implements http.RoundTripper. It discards the body of such a response, because callers need only the status.
 func (t closingTransport) RoundTrip(req *http.Request) (*http.Response, error) {

@@ -127,7 +127,8 @@ func limitKeys(callsKey string, memory, maxCalls, maxAttempts *int64, callTimeou
 			doc:  "Maximum number of attempts for a request that can be retried.",
 		},
 		{path: "calltimeout", into: duration{callTimeout, time.Second, 10 * time.Minute}, def: "15s",
-			doc: "Timeout for a request to the object store, including retries. It grows by 1s for every 256KiB transferred."},
+			doc: "Timeout for a request to the object store, including retries. " +
+				"It grows by 1s for every 256KiB of content, and restarts whenever content is transferred."},
 		{path: "readtimeout", into: duration{readTimeout, time.Second, 10 * time.Minute}, def: "1m",
 			doc: "How long a layer download from the object store can stall before it fails."},
 	}

@@ -35,13 +35,12 @@ func (u *Uploader) appendParts(ctx context.Context, s blobs.Segment, end int64, 
 		return blobs.Progress{}, fmt.Errorf("the earlier segments were written with other settings: %w", blobs.ErrTakeover)
 	}
 	name.Attempt = temporaryAttempt(name)
-	w, err := u.newWriter(ctx, blobs.Attempt{Name: name, From: s.From, PartBase: int32(len(s.From.Parts)) + 1, Length: end - s.From.Size})
+	attempt := blobs.Attempt{Name: name, From: s.From, PartBase: int32(len(s.From.Parts)) + 1, Length: end - s.From.Size}
+	w, err := u.newCopyWriter(ctx, s.Key, s.Size, attempt)
 	if err != nil {
 		return blobs.Progress{}, err
 	}
 	defer w.Abandon()
-	w.target = s.Key
-	w.numbers, _ = blobs.NewNumbers(w.attempt, MaxParts) // newWriter has validated the base
 	stop := context.AfterFunc(ctx, func() { _ = w.fail(context.Cause(ctx)) })
 	defer stop()
 	if err := s.CopyUntil(ctx, w, r, end); err != nil {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/pontoon-registry/pontoon/blobs"
+	"github.com/pontoon-registry/pontoon/meta/health"
 )
 
 const (
@@ -38,6 +39,9 @@ const (
 // that has been idle longest. If none is idle after spillAfter, it picks the upload that is farthest from a complete
 // part, which may be itself. Slabs are therefore always released eventually, whatever clients do, as long as the store
 // accepts writes.
+//
+// A spill sends bytes to the store twice. Copies between stores can wait, so they reserve a whole part before they fill it, and do not
+// cause each other to spill.
 type Pool struct {
 	total int
 
@@ -48,6 +52,9 @@ type Pool struct {
 	spare    [][]byte
 	accounts []*account
 	queue    []*waiter
+	// reserved and lent count the slabs of reserve and Lend. unreserved is closed and replaced when reserved decreases.
+	reserved, lent int
+	unreserved     chan struct{}
 }
 
 // account tracks the slabs that one upload holds. The pool's mutex guards its fields.
@@ -68,7 +75,42 @@ type waiter struct {
 }
 
 // NewPool returns a pool of the given number of slabs, which it allocates on demand.
-func NewPool(slabs int) *Pool { return &Pool{total: slabs, free: slabs} }
+func NewPool(slabs int) *Pool {
+	return &Pool{total: slabs, free: slabs, unreserved: make(chan struct{})}
+}
+
+// reserve waits until the parts of other copies leave room for n slabs. The timeouts of those copies limit the wait.
+func (p *Pool) reserve(ctx context.Context, n int) error {
+	for {
+		p.mu.Lock()
+		if p.reserved == 0 || p.reserved+p.lent+n <= p.total {
+			p.reserved += n
+			p.mu.Unlock()
+			return nil
+		}
+		unreserved := p.unreserved
+		p.mu.Unlock()
+		select {
+		case <-unreserved:
+		case <-time.After(time.Second):
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
+		health.Progress(ctx)
+	}
+}
+
+// unreserve ends a reservation of n slabs, which may be 0.
+func (p *Pool) unreserve(n int) {
+	if n == 0 {
+		return
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.reserved -= n
+	close(p.unreserved)
+	p.unreserved = make(chan struct{})
+}
 
 func (p *Pool) openAccount(spill func(context.Context) error) *account {
 	p.mu.Lock()
@@ -270,10 +312,11 @@ func (p *Pool) pickVictim(includeActive bool) *account {
 func (p *Pool) Lend(bytes int64) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.free < slabsOf(bytes) {
+	if min(p.free, p.total-p.reserved-p.lent) < slabsOf(bytes) {
 		return false
 	}
 	p.free -= slabsOf(bytes)
+	p.lent += slabsOf(bytes)
 	p.spare = slices.Delete(p.spare, min(len(p.spare), p.free), len(p.spare)) // the borrower allocates its own buffers
 	return true
 }
@@ -283,6 +326,7 @@ func (p *Pool) TakeBack(bytes int64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.free += slabsOf(bytes)
+	p.lent -= slabsOf(bytes)
 	p.dispatch()
 }
 

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/pontoon-registry/pontoon/blobs"
+	"github.com/pontoon-registry/pontoon/meta/health"
 )
 
 // PutKey implements blobs.KeyWriter.PutKey. join must replace an existing object. If the
@@ -25,13 +26,11 @@ func (u *Uploader) putKey(ctx context.Context, key string, size int64, r io.Read
 		return err
 	}
 	name.Attempt = temporaryAttempt(name)
-	w, err := u.newWriter(ctx, blobs.Attempt{Name: name, Length: size})
+	w, err := u.newCopyWriter(ctx, key, size, blobs.Attempt{Name: name, Length: size})
 	if err != nil {
 		return err
 	}
 	defer w.Abandon()
-	w.target = key
-	w.numbers, _ = blobs.NewNumbers(w.attempt, MaxParts) // cannot fail for a new upload
 	stop := context.AfterFunc(ctx, func() { _ = w.fail(context.Cause(ctx)) })
 	defer stop()
 	if err := blobs.CopyExactly(ctx, w, r, size); err != nil {
@@ -51,6 +50,30 @@ func (u *Uploader) putKey(ctx context.Context, key string, size int64, r io.Read
 		_ = u.Store.AbortMultipart(ctx, key, w.id) // best effort; the first error is the cause
 	}
 	return err
+}
+
+// newCopyWriter returns a writer for the copy of an object with the given key and size. Its uploads are progress of the job of ctx.
+func (u *Uploader) newCopyWriter(ctx context.Context, key string, size int64, a blobs.Attempt) (*writer, error) {
+	w, err := u.newWriter(onProgress(ctx, func() { health.Progress(ctx) }), a)
+	if err != nil {
+		return nil, err
+	}
+	w.target, w.copySize = key, size
+	w.numbers, _ = blobs.NewNumbers(a, MaxParts) // newWriter has validated the base
+	return w, nil
+}
+
+// reservePart makes a copy wait until the pool has room for the whole pending part.
+func (w *writer) reservePart() error {
+	if w.copySize == 0 || w.reserved > 0 {
+		return nil
+	}
+	slabs := slabsOf(min(w.u.Layout.end(w.start), w.copySize) - w.start)
+	if err := w.u.Pool.reserve(w.ctx, slabs); err != nil {
+		return err
+	}
+	w.reserved = slabs
+	return nil
 }
 
 // temporaryAttempt returns a unique attempt name, because concurrent writers of one key must not share temporary objects. It keeps

@@ -45,6 +45,9 @@ type writer struct {
 	ended    bool
 	// target is the key that the finished object must have, or empty; see Uploader.PutKey.
 	target string
+	// copySize is the object's size if it is copied from another store. reserved is then the pending part's reservation, in slabs.
+	copySize int64
+	reserved int
 
 	// ctx lasts for the whole attempt, because parts are uploaded between calls.
 	ctx         context.Context
@@ -198,6 +201,9 @@ func (w *writer) fill(b []byte) error {
 		n := w.pending.add(b)
 		b = b[n:]
 		if n == 0 {
+			if err := w.reservePart(); err != nil {
+				return err
+			}
 			slab, err := w.u.Pool.get(w.ctx, w.account, w.room())
 			if err != nil {
 				return err
@@ -239,7 +245,10 @@ func (w *writer) startPart(ctx context.Context) error {
 	index := len(w.parts)
 	w.parts = append(w.parts, blobs.Part{Number: number, Size: c.Size})
 	w.mu.Unlock()
+	reserved := w.reserved
+	w.reserved = 0
 	w.partUploads.Go(func() {
+		defer w.u.Pool.unreserve(reserved)
 		defer func() { <-w.slots }()
 		w.sendPart(index, number, c, own.spilled)
 	})
@@ -441,6 +450,7 @@ func (w *writer) end() {
 	w.ended = true
 	w.cancel(errEnded)
 	w.discardPending()
+	w.u.Pool.unreserve(w.reserved)
 	w.u.Pool.closeAccount(w.account)
 }
 
