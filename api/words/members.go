@@ -12,7 +12,7 @@ import (
 // Tolerance describes how many more voters may fail without loss of quorum.
 func Tolerance(c *adminv1.ClusterStatus) string {
 	if c.GetVoters() == 0 {
-		return "unknown: this node has not started, or has not joined a cluster yet"
+		return "none yet: this node has not started, or has not joined a cluster"
 	}
 	if c.GetFailureTolerance() < 0 {
 		return fmt.Sprintf("LOST: fewer than a majority of %d voters respond; writes are blocked", c.GetVoters())

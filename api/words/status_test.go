@@ -51,7 +51,7 @@ func TestElectionsSummarizesCountAndCauses(t *testing.T) {
 }
 
 func TestANodeThatHasNotStartedMayBeAMember(t *testing.T) {
-	if got := Tolerance(&adminv1.ClusterStatus{}); !strings.HasPrefix(got, "unknown") {
+	if got := Tolerance(&adminv1.ClusterStatus{}); !strings.Contains(got, "has not started") {
 		t.Errorf("got %q", got)
 	}
 }

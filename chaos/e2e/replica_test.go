@@ -93,7 +93,7 @@ func TestTheReplicasCredentialsAreCheckedAndReloaded(t *testing.T) {
 	replica := strings.Replace(harness.NewBucket(t).YAML(), harness.SecretKey, wrong, 1)
 	n := harness.NewCluster(t, harness.NewDirectory(t), harness.Options{InitialNodes: 1, NoBalancer: true, ExtraYAML: "replica:\n" + replica}).Nodes[0]
 	n.PushSmall("team/app", "v1")
-	n.WaitForOutput("problem   replica: ", "status")
+	n.WaitForOutput("problem   replica", "status")
 	if out, _, err := n.MeasureCLI("config", "check"); err != nil || !strings.Contains(out, "nothing is copied to the replica") {
 		t.Errorf("config check does not report the replica: %v\n%s", err, out)
 	}

@@ -61,6 +61,7 @@ var causes = []cause{
 	{"backup-key", "backup-encryption.md#troubleshoot-encryption", nil},
 	{"backup", "backup.md#troubleshoot-backups", nil},
 	{"replica", "replica.md#troubleshoot-the-replica", nil},
+	{"replica-watch", "replica.md#troubleshoot-the-replica", nil},
 }
 
 const refillAdvice = "if the bucket was deleted, create it again and run `pontoon gc take-ownership --new-store`, " +
@@ -100,12 +101,13 @@ func group(all []*adminv1.JobHealth) {
 	}
 }
 
-// markConsequences marks the problems that root explains. Unless the leader's job has found it, it explains nothing on the nodes
-// that do not report it.
+// markConsequences marks the problems that root explains. A cause that is specific to some nodes explains nothing on the others.
 func (c cause) markConsequences(root report, reports []report) {
+	// A full or deleted store affects all nodes, but an idle node notices that late.
+	everywhere := root.job.GetLeader() || c.id == StoreRejects || c.id == StoreMissing
 	nodes := map[string]bool{}
 	for _, r := range reports {
-		if root.job.GetLeader() || (r.GetId() == c.id && r.GetResource() == root.GetResource()) {
+		if everywhere || (r.GetId() == c.id && r.GetResource() == root.GetResource()) {
 			nodes[r.job.GetNode()] = true
 		}
 	}
