@@ -56,7 +56,8 @@ func (b *applyBatch) recordEntry(e LogEntry, before *metav1.Clock, changed uint6
 	t.put(prefixKey(nil, rangeClock), b.clock)
 
 	next := &metav1.Timeline{
-		After: before.GetIndex(), AfterWallTime: before.GetWallTime(), ChangedIndex: before.GetChangedIndex(), WallTime: b.clock.GetWallTime(),
+		After: before.GetIndex(), AfterWallTime: before.GetWallTime(), ChangedIndex: before.GetChangedIndex(),
+		WallTime: b.clock.GetWallTime(),
 	}
 	var row metav1.Timelines
 	switch {

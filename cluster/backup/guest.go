@@ -20,16 +20,24 @@ const GuestSuffix = ".guests"
 // GuestID returns the ID under which a recovered cluster keeps its backups until it takes ownership, because it may be a drill:
 // CLUSTER.guests/INDEX-LIFE, with the log index of the recovery, which is 0 below command version 12.
 func GuestID(system *metav1.System) string {
-	life := system.GetLife()
-	element := life[strings.LastIndexByte(life, '.')+1:]
-	return fmt.Sprintf("%s%s/%d-%s", system.GetClusterId(), GuestSuffix, system.GetRecovered().GetIndex(), element)
+	return fmt.Sprintf("%s%s/%d-%s", system.GetClusterId(), GuestSuffix, system.GetRecovered().GetIndex(), lastElement(system.GetLife()))
 }
+
+func lastElement(life string) string { return life[strings.LastIndexByte(life, '.')+1:] }
 
 // isGuestID reports whether id is a GuestID of a cluster.
 func isGuestID(id, clusterID string) bool { return strings.HasPrefix(id, clusterID+GuestSuffix+"/") }
 
 // IsGuest reports whether ClusterID is a GuestID.
 func (p Place) IsGuest() bool { return strings.Contains(p.ClusterID, "/") }
+
+// GuestFolder returns the folder with all backups of the guest that wrote the snapshot, or "" if no guest did.
+func (s *Snapshot) GuestFolder() string {
+	if s.log == nil || !isGuestID(s.log.clusterID, s.manifest.ClusterID) {
+		return ""
+	}
+	return Prefix + s.log.clusterID + "/"
+}
 
 // recovery returns the parts of a guest's ID.
 func (p Place) recovery() (index uint64, life string) {
@@ -42,13 +50,13 @@ func (p Place) recovery() (index uint64, life string) {
 type Lineage struct {
 	// Snapshots is ordered by incarnation and index. It includes a guest that has taken ownership, or that continues the cluster.
 	Snapshots []Stored
-	// Later lists the IDs of the guests that were recovered after the cluster's last backup.
+	// Later lists the IDs of the guests that have run since the cluster's last backup.
 	Later []string
-	// continued is true if there is only one of them, and it has every entry of that backup.
-	continued bool
+	// forked is true if one of them lacks entries that were backed up before it.
+	forked bool
 }
 
-// ListLineage returns the lineage of a cluster. A guest that ran beside the cluster was a drill, and is left out.
+// ListLineage returns the lineage of a cluster. A guest that the cluster has outlived was a drill, and is left out.
 func ListLineage(ctx context.Context, archive blobs.Archive, clusterID string) (l Lineage, err error) {
 	if l.Snapshots, err = List(ctx, archive, clusterID); err != nil {
 		return l, err
@@ -57,42 +65,60 @@ func ListLineage(ctx context.Context, archive blobs.Archive, clusterID string) (
 	if err != nil || len(guests) == 0 {
 		return l, err
 	}
-	farthest := slices.MaxFunc(guests, func(a, b Stored) int { return cmp.Compare(a.Index, b.Index) })
-	last, err := LastPosition(ctx, archive, clusterID, Position{Index: farthest.Index})
+	slices.SortStableFunc(guests, comparePlaces)
+	near := Position{Index: guests[len(guests)-1].Index}
+	last, err := LastPosition(ctx, archive, clusterID, near)
 	if err != nil {
 		return l, err
 	}
-	var later []Stored
+	end, seen := last, map[string]bool{}
 	for _, g := range guests {
-		switch index, life := g.recovery(); {
-		case strings.Contains(last.Life, life):
+		if seen[g.ClusterID] || g.Incarnation <= last.Incarnation {
+			continue
+		}
+		seen[g.ClusterID] = true
+		next, err := LastPosition(ctx, archive, g.ClusterID, near)
+		if err != nil {
+			return l, err
+		}
+		index, life := g.recovery()
+		if max(next.WallTime, meta.LifeWallTime(life)) < last.WallTime {
+			continue
+		}
+		// A recovery adds two entries.
+		continues := index > end.Index+1 && meta.LifeWallTime(life) >= end.WallTime && strings.Contains(next.Life, lastElement(end.Life))
+		l.Later, l.forked = append(l.Later, g.ClusterID), l.forked || !continues
+		end = next
+	}
+	if l.forked {
+		end = last
+	}
+	for _, g := range guests {
+		if _, life := g.recovery(); strings.Contains(end.Life, life) {
 			l.Snapshots = append(l.Snapshots, g)
-		case g.Incarnation > last.Incarnation && meta.LifeWallTime(life) >= last.WallTime:
-			later = append(later, g)
-			l.Later = slices.Compact(append(l.Later, g.ClusterID))
-			l.continued = len(l.Later) == 1 && index > last.Index+1 // A recovery adds two entries.
 		}
 	}
-	if l.continued {
-		l.Snapshots = append(l.Snapshots, later...)
-	}
-	slices.SortStableFunc(l.Snapshots, func(a, b Stored) int {
-		return cmp.Or(cmp.Compare(a.Incarnation, b.Incarnation), cmp.Compare(a.Index, b.Index))
-	})
+	slices.SortStableFunc(l.Snapshots, comparePlaces)
 	return l, nil
+}
+
+func comparePlaces(a, b Stored) int {
+	return cmp.Or(cmp.Compare(a.Incarnation, b.Incarnation), cmp.Compare(a.Index, b.Index))
 }
 
 // doubt returns an error if a guest that is not in the lineage may have newer changes.
 func (l Lineage) doubt() error {
-	if l.continued || len(l.Later) == 0 {
+	if !l.forked {
 		return nil
 	}
-	return fmt.Errorf("the cluster was recovered later: unless that was a drill, use --cluster %s", strings.Join(l.Later, " or "))
+	return fmt.Errorf("the cluster was recovered later: unless that was a drill, run `pontoon backup restore latest --cluster %s`",
+		l.Later[len(l.Later)-1])
 }
 
 // archiveID returns the ID under which the cluster writes backups now.
 func (k *Keeper) archiveID(system *metav1.System) string {
-	if meta.IsGuestLife(system.GetLife()) && k.cfg.IsGuest != nil && k.cfg.IsGuest() {
+	isGuest := k.cfg.IsGuest != nil && k.cfg.IsGuest()
+	if isGuest && meta.IsGuestLife(system.GetLife()) {
 		return GuestID(system)
 	}
 	return system.GetClusterId()

@@ -12,10 +12,12 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-func (w *fixture) recoverAsGuest() {
-	recovery := &metav1.RaiseIncarnation{Incarnation: 2, NodeId: "n", Life: meta.DateLife(meta.GuestLifePrefix, time.Now().UnixNano())}
+func (w *fixture) recoverAsGuest(incarnation uint64, before string) (life string) {
+	life = before + meta.DateLife(meta.GuestLifePrefix, time.Now().UnixNano())
+	recovery := &metav1.RaiseIncarnation{Incarnation: incarnation, NodeId: "n", Life: life}
 	w.must(&metav1.Command{Kind: &metav1.Command_RaiseVersion{RaiseVersion: &metav1.RaiseVersion{Version: meta.NewestVersion}}})
 	w.must(&metav1.Command{Kind: &metav1.Command_RaiseIncarnation{RaiseIncarnation: recovery}})
+	return life
 }
 
 func (w *fixture) lineage() Lineage {
@@ -39,11 +41,13 @@ func TestBackupsOfAGuestContinueTheClusterAndExpireLater(t *testing.T) {
 			}
 		}
 		expect(false)
-		w.recoverAsGuest()
+		life := w.recoverAsGuest(2, "")
 		expect(false, true)
+		w.recoverAsGuest(3, life+".")
+		expect(false, true, true)
 		w.checkRestore(w.lineage().Snapshots[1].Place)
 		guest = false
-		expect(false, true, false)
+		expect(false, true, true, false)
 		w.cfg.Keep = 1
 		expect(false)
 		if names := strings.Join(w.storedNames(), " "); strings.Contains(names, GuestSuffix) {

@@ -54,9 +54,11 @@ func (l *Loaded) before(incarnation, index uint64) bool {
 // damaged snapshot.
 func (q *search) newest(ctx context.Context) (*Newest, error) {
 	lineage, readErr := ListLineage(ctx, q.log.archive, q.current.Snapshot.ClusterID)
+	doubt := lineage.doubt()
 	isOwn := func(s Stored) bool { return s.ClusterID == q.log.clusterID }
 	if readErr == nil && !slices.ContainsFunc(lineage.Snapshots, isOwn) { // The caller has chosen a guest outside the lineage.
 		lineage, readErr = ListLineage(ctx, q.log.archive, q.log.clusterID)
+		doubt = errors.New("this recovered cluster may lack changes of its original")
 	}
 	all := lineage.Snapshots
 	for _, s := range slices.Backward(all) {
@@ -68,7 +70,7 @@ func (q *search) newest(ctx context.Context) (*Newest, error) {
 			if last := all[len(all)-1]; found.before(last.Incarnation, last.Index) {
 				found.Doubt = cmp.Or(readErr, found.Doubt)
 			}
-			found.Doubt = cmp.Or(found.Doubt, q.checkLaterIncarnation(ctx, found.Snapshot.Incarnation), lineage.doubt())
+			found.Doubt = cmp.Or(found.Doubt, q.checkLaterIncarnation(ctx, found.Snapshot.Incarnation), doubt)
 			return found, nil
 		}
 		readErr = cmp.Or(readErr, found.Doubt)

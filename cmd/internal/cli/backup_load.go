@@ -57,6 +57,10 @@ func (a *app) openSnapshot(ctx context.Context, c *config.Config, selection snap
 	if err != nil {
 		return nil, errors.Join(withSnapshotExitCode(err), source.close())
 	}
+	if folder := snap.GuestFolder(); folder != "" {
+		_, _ = fmt.Fprintf(a.err, "warning: this backup is from a recovered cluster that had not taken ownership. "+
+			"If that was a drill, delete %s in the backup location, and start again\n", folder)
+	}
 	if source.selector.Name != "" && selection.to == "" {
 		target.Index = snap.Manifest().Index
 	}

@@ -48,7 +48,8 @@ func (g *Guard) readHistory(ctx context.Context, read meta.Read) (own ownHistory
 		own.Changed = succession.Moment{Index: clock.GetChangedIndex(), Time: clock.GetChangedWallTime()}
 		for _, t := range timelines {
 			start := succession.Moment{Index: t.GetAfter(), Time: t.GetWallTime()}
-			own.Timelines = append(own.Timelines, succession.Timeline{Moment: start, Previous: t.GetAfterWallTime(), Changed: t.GetChangedIndex()})
+			timeline := succession.Timeline{Moment: start, Previous: t.GetAfterWallTime(), Changed: t.GetChangedIndex()}
+			own.Timelines = append(own.Timelines, timeline)
 		}
 		own.system, err = v.System()
 		return err
