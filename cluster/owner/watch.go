@@ -105,6 +105,9 @@ type Layer struct {
 	size int64
 }
 
+// Key returns the layer's storage key.
+func (l Layer) Key() string { return l.key }
+
 const (
 	// directoryInterval is how often a directory is checked, which takes two system calls and reading a small file.
 	// bucketInterval is how often a bucket is checked, with one small request. It is longer because a bucket's identity

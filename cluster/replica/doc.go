@@ -37,14 +37,17 @@
 //     the marker of its region. Clients are redirected only to recorded copies.
 //   - REGION-2: a layer crosses to a region once, however many of its nodes read it meanwhile.
 //   - REGION-3: a read succeeds while any store with an intact recorded copy responds, unless it has returned wrong bytes.
-//   - REGION-4: the removal of a store advances only while all stores that accept layers are usable and have the backups.
+//   - REGION-4: the removal of a store advances only while all stores that accept layers are usable and have the backups,
+//     after they have been listed, and while no imported layer is served from it.
 //   - REGION-5: the first store is the one in use, not a copy of it. A store that two entries name is not added.
 //   - REGION-6: from command version 12, a store that was declared lost is used again only if an operator adds it.
 //     Once it is replaced, no node uses it.
+//   - REGION-7: an older copy of a store gets the layers that it lacks. A region's nodes list its store when they start and when it
+//     returns, and every node lists a store that fails a sample. A node stops using a store that the repair does not reach.
 //
 // # Non-guarantees
 //
-//   - If a region's entry is changed to a copy of its store, the copy is accepted as that store.
+//   - A copy of a region's store is accepted as that store until a listing or a sample misses a layer.
 //   - A layer crosses to a region again if a node or store fails during the download, or if a reader has waited 20 s for its next
 //     bytes. That can happen to a range far ahead of the download, and to a layer for which the node's disk has no room.
 //   - An object that is deleted from the replica externally is noticed only by the next comparison, unless the marker is

@@ -32,7 +32,13 @@ type RegionsConfig struct {
 	Claim func(ctx context.Context, region string) error
 	// BackupsPending reports whether a usable store may lack backups or audit records that another has. Only Lead calls it.
 	BackupsPending func(context.Context) bool
-	Peers          RegionPeers
+	// Imported returns the imported stores that serve layers from a region's bucket or directory. By default there are none.
+	Imported func(ctx context.Context, region string) ([]string, error)
+	// ProbeWrite tests that a region's store accepts writes, and RejectedWrite returns why it has recently rejected an upload.
+	// By default, all stores accept writes.
+	ProbeWrite    func(ctx context.Context, region string) error
+	RejectedWrite func(region string) error
+	Peers         RegionPeers
 	// Cache returns the cache whose disk holds a layer while it is copied. It is not called before Run.
 	Cache func() *cache.Cache
 	// BytesPerSecond limits the rate at which this node copies the layers of a fill or repair. 0 means no limit.
@@ -58,6 +64,8 @@ type Regions struct {
 	// limited has the configured rate limit.
 	limited   *paced.Reader
 	downloads downloads
+	// dropping keeps the listings of two stores from dropping the last two copies of a layer at once.
+	dropping sync.Mutex
 	// Counters for metrics.
 	copiedBytes, remoteReads atomic.Int64
 }
@@ -83,6 +91,9 @@ func (r *Regions) Run(ctx context.Context) error {
 	var wg sync.WaitGroup
 	for region, store := range r.watched {
 		wg.Go(func() { store.runProbes(ctx) })
+		wg.Go(func() { r.runWriteProbes(ctx, region) })
+		content := &contentCheck{Regions: r, region: region}
+		wg.Go(func() { runStep(ctx, "look for missing layers in "+region, content.step) })
 		wg.Go(func() {
 			runStep(ctx, "check damaged layers in "+region, func(ctx context.Context) error { return r.checkSuspects(ctx, region) })
 		})
@@ -110,6 +121,8 @@ type RegionStore struct {
 	RoundTrip time.Duration
 	// Err is why this node cannot use the store, or nil.
 	Err error
+	// WriteErr is why a store that should accept layers does not, or nil. The store can still be read.
+	WriteErr error
 }
 
 func (s RegionStore) accepts() bool { return meta.Accepts(&metav1.RegionStore{State: s.State}) }
@@ -124,12 +137,25 @@ func (r *Regions) Stores(ctx context.Context) (stores []RegionStore) {
 		stores = r.describe(v, v.RegionStores().GetStores())
 		return nil
 	})
+	for i, s := range stores {
+		if s.Err == nil && s.accepts() && len(stores) > 1 {
+			stores[i].WriteErr = r.writeError(s.Region)
+		}
+	}
 	return stores
 }
 
-// Targets returns the Stores that accept uploads.
+// Targets returns the Stores whose state allows uploads. Those with a WriteErr come last.
 func (r *Regions) Targets(ctx context.Context) []RegionStore {
-	return slices.DeleteFunc(r.Stores(ctx), func(s RegionStore) bool { return !s.accepts() })
+	var first, last []RegionStore
+	for _, s := range r.Stores(ctx) {
+		if s.WriteErr != nil {
+			last = append(last, s)
+		} else if s.accepts() {
+			first = append(first, s)
+		}
+	}
+	return append(first, last...)
 }
 
 func (r *Regions) localView(ctx context.Context, fn func(*meta.View) error) error {

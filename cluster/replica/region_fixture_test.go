@@ -29,6 +29,8 @@ const linkRate = 1 << 20
 type testRegion struct {
 	*testStore
 	silent atomic.Bool
+	// full and writesHang affect write probes, and rejected simulates a rejected upload.
+	full, writesHang, rejected atomic.Bool
 	// received counts the bytes that the region's nodes have read from other regions.
 	received atomic.Int64
 }
@@ -40,7 +42,7 @@ type testRegions struct {
 	nodes   map[string]*Regions
 	stops   map[string]func()
 
-	backupsPending atomic.Bool
+	backupsPending, hasImports atomic.Bool
 }
 
 // withRegions runs a test in simulated time. No store is added yet, eu has the layers, and the first node leads.
@@ -88,7 +90,27 @@ func (c *testRegions) newNode(name string, transit int64) *Regions {
 		Ledger: c, StoreName: primaryName, Home: home, Stores: stores, Claim: c.claim, Peers: testPeers{c, name},
 		Cache: func() *cache.Cache { return disk }, Log: discard,
 		BackupsPending: func(context.Context) bool { return c.backupsPending.Load() },
+		Imported: func(context.Context, string) ([]string, error) {
+			if c.hasImports.Load() {
+				return []string{"old"}, nil
+			}
+			return nil, nil
+		},
+		ProbeWrite: func(ctx context.Context, region string) error {
+			if c.regions[region].writesHang.Load() {
+				<-ctx.Done()
+			}
+			return errors.Join(ctx.Err(), noRoomIf(&c.regions[region].full))
+		},
+		RejectedWrite: func(region string) error { return noRoomIf(&c.regions[region].rejected) },
 	})
+}
+
+func noRoomIf(full *atomic.Bool) error {
+	if full.Load() {
+		return blobs.ErrNoRoom
+	}
+	return nil
 }
 
 // testPeers reports all nodes as alive, also the stopped ones.

@@ -117,3 +117,50 @@ func TestALostStoreIsRefilledAutomaticallyBeforeFinalization(t *testing.T) {
 		check(t, err)
 	})
 }
+
+// REGION-7
+func TestAStoreThatIsRolledBackIsRefilled(t *testing.T) {
+	withRegions(t, testTransit, "eu1", func(t *testing.T, c *testRegions) {
+		layers := c.pushMany(40)
+		c.addAll()
+		ap := c.regions["ap"]
+		ap.silent.Store(true)
+		time.Sleep(untilCopied)
+		check(t, ap.Delete(t.Context(), layers[20].Key))
+		ap.silent.Store(false)
+		time.Sleep(untilCopied)
+		c.expectIn("ap", layers...)
+
+		for _, l := range layers[10:] { // without an outage
+			check(t, ap.Delete(t.Context(), l.Key))
+		}
+		time.Sleep(sampleInterval + untilCopied)
+		c.expectIn("ap", layers...)
+		check(t, c.nodes["eu1"].Check(t.Context()))
+	})
+}
+
+// REGION-7
+func TestANodeDoesNotUseACopyOfALiveStore(t *testing.T) {
+	withRegions(t, testTransit, "eu1 ap1", func(t *testing.T, c *testRegions) {
+		c.addAll()
+		marker, _, err := c.regions["ap"].Get(t.Context(), regionMarkerName)
+		check(t, err)
+		clone := newTestStore()
+		_, err = clone.PutIfAbsent(t.Context(), regionMarkerName, marker)
+		check(t, err)
+		later := c.pushTo(10, "eu", "us", "ap")
+		node := c.withEntry("ap", clone)
+		ctx, cancel := context.WithCancel(t.Context())
+		var jobs sync.WaitGroup
+		defer jobs.Wait()
+		defer cancel()
+		jobs.Go(func() { node.Run(ctx) })
+		time.Sleep(untilCopied)
+		if err := node.Check(ctx); !strings.Contains(fmt.Sprint(err), "uses a copy of the store") {
+			t.Errorf("the copy: %v", err)
+		}
+		check(t, c.nodes["ap1"].Check(ctx))
+		c.expectIn("eu us ap", later)
+	})
+}

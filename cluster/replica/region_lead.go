@@ -23,6 +23,8 @@ const (
 	markTimeout = time.Minute
 	// scanPause is the pause between the steps of a scan, which leaves the log to pushes.
 	scanPause = 20 * time.Millisecond
+	// listingMaxAge is how long a removal relies on a listing of the remaining stores.
+	listingMaxAge = time.Hour
 )
 
 // Prepare checks a region's store and writes its markers. It returns the command that adds the store to the cluster.
@@ -146,7 +148,12 @@ func (r *Regions) Lead(ctx context.Context) error {
 		}
 	}
 	wg.Go(func() { runStep(ctx, "start the refill of lost stores", r.claimLostStores) })
-	runStep(ctx, "queue the layers that stores lack", r.scan)
+	check := &removalCheck{Regions: r}
+	wg.Go(func() {
+		runStep(ctx, "remove stores", func(ctx context.Context) error { return r.scan(ctx, check.mayAdvance) })
+	})
+	isFill := func(_ context.Context, row *metav1.RegionStore) (bool, error) { return !isDraining(row), nil }
+	runStep(ctx, "queue the layers that stores lack", func(ctx context.Context) error { return r.scan(ctx, isFill) })
 	wg.Wait()
 	return nil
 }
@@ -168,28 +175,84 @@ func (r *Regions) claimLostStores(ctx context.Context) (failures error) {
 	return failures
 }
 
-// scan proposes steps of the stores' scans until none can make progress.
-func (r *Regions) scan(ctx context.Context) error {
+// scan proposes steps of the selected stores' scans until none can make progress.
+func (r *Regions) scan(ctx context.Context, selects func(context.Context, *metav1.RegionStore) (bool, error)) error {
 	for {
-		var steps []*metav1.Command
-		paused := r.removalMustWait(ctx)
-		err := r.localView(ctx, func(v *meta.View) error {
+		var rows []*metav1.RegionStore
+		failures := r.localView(ctx, func(v *meta.View) error {
 			for _, row := range v.RegionStores().GetStores() {
-				waits := paused && row.GetState() == metav1.RegionStoreState_REGION_STORE_STATE_DRAINING
-				if !waits && v.CanScanRegion(row) {
-					steps = append(steps, r.change(row.GetRegion(), 0, metav1.RegionStoreStep_REGION_STORE_STEP_SCAN))
+				if v.CanScanRegion(row) {
+					rows = append(rows, row)
 				}
 			}
 			return nil
 		})
-		for _, step := range steps {
-			err = errors.Join(err, r.propose(ctx, step))
+		advanced := false
+		for _, row := range rows {
+			selected, err := selects(ctx, row)
+			if selected {
+				advanced = true
+				err = r.propose(ctx, r.change(row.GetRegion(), 0, metav1.RegionStoreStep_REGION_STORE_STEP_SCAN))
+			}
+			failures = errors.Join(failures, err)
 		}
-		if err != nil || len(steps) == 0 || !pace.Sleep(ctx, scanPause) {
-			return err
+		if failures != nil || !advanced || !pace.Sleep(ctx, scanPause) {
+			return failures
 		}
 		health.Progress(ctx)
 	}
+}
+
+func isDraining(row *metav1.RegionStore) bool {
+	return row.GetState() == metav1.RegionStoreState_REGION_STORE_STATE_DRAINING
+}
+
+// removalCheck enforces REGION-4. One goroutine uses it.
+type removalCheck struct {
+	*Regions
+	// listed is the time of the last listing, and removal the log index of the newest removal that it covers.
+	listed  time.Time
+	removal uint64
+}
+
+// mayAdvance reports whether a store is draining and its scan may continue. The scan relies on the recorded copies, so these are
+// first compared with the remaining stores.
+func (c *removalCheck) mayAdvance(ctx context.Context, row *metav1.RegionStore) (bool, error) {
+	if !isDraining(row) {
+		return false, nil
+	}
+	if c.removalMustWait(ctx) {
+		c.listed = time.Time{}
+		return false, nil
+	}
+	if err := c.checkNoImports(ctx, row.GetRegion()); err != nil {
+		return false, err
+	}
+	started := row.GetChanged().GetIndex()
+	if started <= c.removal && time.Since(c.listed) < listingMaxAge {
+		return true, nil
+	}
+	for _, s := range c.Targets(ctx) {
+		if s.Err != nil {
+			return false, storeError(s.Region, s.Err)
+		}
+		if _, err := c.dropMissingCopies(ctx, s); err != nil {
+			return false, err
+		}
+	}
+	c.listed, c.removal = time.Now(), max(c.removal, started)
+	return false, nil // The listing may have taken long, so the next call checks the other conditions again.
+}
+
+func (r *Regions) checkNoImports(ctx context.Context, region string) error {
+	if r.cfg.Imported == nil {
+		return nil
+	}
+	names, err := r.cfg.Imported(ctx, region)
+	if len(names) > 0 {
+		err = fmt.Errorf("it has layers that were imported in place: run `pontoon import migrate %s`", names[0])
+	}
+	return storeError(region, err)
 }
 
 // removalMustWait reports whether a draining store may be needed although its layers have other recorded copies (REGION-4). A store

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -21,6 +22,8 @@ const (
 	// A probe reads the marker. It makes up to probeAttempts requests, probeRetry apart, within probeTimeout.
 	probeInterval, probeTimeout = time.Second, 3 * time.Second
 	probeAttempts, probeRetry   = 3, 100 * time.Millisecond
+	// Writes are probed less often, because they cost more.
+	writeProbeInterval = 8 * time.Second
 )
 
 var (
@@ -47,6 +50,10 @@ type watchedStore struct {
 	// suspects holds the layers whose reads have indicated damage, until they are checked.
 	suspects damagedKeys
 	target   targetChecker
+	// writeErr holds the result of the last write probe.
+	writeErr atomic.Pointer[error]
+	// diverged is true while other nodes write to another store with the same markers.
+	diverged atomic.Bool
 }
 
 // probeResult is what a store has responded to a probe.
@@ -62,6 +69,7 @@ type probeResult struct {
 func newWatchedStore(s Store) *watchedStore {
 	w := &watchedStore{Store: s}
 	w.last.Store(&probeResult{err: errNotProbed, responding: context.Background()})
+	w.writeErr.Store(new(error))
 	return w
 }
 
@@ -132,9 +140,47 @@ func (r *Regions) evaluate(v *meta.View, row *metav1.RegionStore, p *probeResult
 	case p.marker.Cluster != system.GetClusterId() || p.marker.Region != row.GetRegion():
 		return fmt.Errorf("it belongs to region %.80q of cluster %.80q (according to %s): check its settings",
 			p.marker.Region, p.marker.Cluster, regionMarkerName)
+	case r.watched[row.GetRegion()].diverged.Load():
+		return errDiverged
 	}
 	return p.marker.checkID(row)
 }
 
 // mayRespond reports whether a read from the store is worth trying. Unlike a write, it need not wait for the first probe.
 func (s RegionStore) mayRespond() bool { return s.Err == nil || errors.Is(s.Err, errNotProbed) }
+
+// runWriteProbes tests writes to a region's store, while it is one of several and has its marker.
+func (r *Regions) runWriteProbes(ctx context.Context, region string) {
+	isTarget := func(s RegionStore) bool { return s.Region == region && s.Err == nil && s.accepts() }
+	for pause := writeProbeInterval; r.cfg.ProbeWrite != nil && pace.Sleep(ctx, pause); {
+		var err error
+		for range probeAttempts {
+			err = nil
+			if stores := r.Stores(ctx); len(stores) > 1 && slices.ContainsFunc(stores, isTarget) {
+				attempt, cancel := context.WithTimeout(ctx, probeTimeout)
+				err = r.cfg.ProbeWrite(attempt, region)
+				cancel()
+			}
+			if err == nil || !pace.Sleep(ctx, probeRetry) {
+				break
+			}
+		}
+		r.watched[region].writeErr.Store(&err)
+		pause = writeProbeInterval
+		if err != nil {
+			pause = probeInterval
+		}
+	}
+}
+
+// writeError returns RegionStore.WriteErr. A nearly full store may pass the probe and reject layers.
+func (r *Regions) writeError(region string) error {
+	err := *r.watched[region].writeErr.Load()
+	if err == nil && r.cfg.RejectedWrite != nil {
+		err = r.cfg.RejectedWrite(region)
+	}
+	if err != nil {
+		return fmt.Errorf("it does not accept writes: %w", err)
+	}
+	return nil
+}

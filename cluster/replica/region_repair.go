@@ -57,6 +57,10 @@ func (r *Regions) checkCopy(ctx context.Context, region, key string) error {
 // NoteDamaged drops a copy that the caller has found missing or damaged in the store with the given ID. The store's region copies the
 // layer again. NoteDamaged fails if the store lacks its marker, because it may then be an empty mount point.
 func (r *Regions) NoteDamaged(ctx context.Context, id uint64, l paced.Layer) error {
+	return r.dropCopies(ctx, id, l)
+}
+
+func (r *Regions) dropCopies(ctx context.Context, id uint64, layers ...paced.Layer) error {
 	_, stores, err := r.currentStores(ctx)
 	row := stores.WithID(id)
 	if err != nil || row == nil { // A store that was removed or declared lost has no copies.
@@ -71,6 +75,10 @@ func (r *Regions) NoteDamaged(ctx context.Context, id uint64, l paced.Layer) err
 		return storeError(row.GetRegion(), err)
 	}
 	r.cfg.Log.WarnContext(ctx, "a region's copy of a blob is missing or damaged: it is copied again if another region has the blob",
-		"region", row.GetRegion(), "digest", l.Digest, "key", l.Key)
-	return r.note(ctx, &metav1.NoteRegionCopies{Store: id, Damaged: copyOf(l)})
+		"region", row.GetRegion(), "digest", layers[0].Digest, "key", layers[0].Key, "blobs", len(layers))
+	note := &metav1.NoteRegionCopies{Store: id}
+	for _, l := range layers {
+		note.Damaged = append(note.Damaged, copyOf(l)...)
+	}
+	return r.note(ctx, note)
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/pontoon-registry/pontoon/blobs"
+	"github.com/pontoon-registry/pontoon/blobs/blobstest"
 )
 
 const testTransit = 1 << 30
@@ -186,6 +187,7 @@ func TestARemovalWaitsForTheOtherStoresAndTheBackups(t *testing.T) {
 	for name, obstacle := range map[string]func(*testRegions) *atomic.Bool{
 		"store":   func(c *testRegions) *atomic.Bool { return &c.regions["ap"].silent },
 		"backups": func(c *testRegions) *atomic.Bool { return &c.backupsPending },
+		"imports": func(c *testRegions) *atomic.Bool { return &c.hasImports },
 	} {
 		t.Run(name, func(t *testing.T) {
 			withRegions(t, testTransit, "eu1", func(t *testing.T, c *testRegions) {
@@ -199,11 +201,55 @@ func TestARemovalWaitsForTheOtherStoresAndTheBackups(t *testing.T) {
 					t.Fatal("the store was removed too early")
 				}
 				obstacle(c).Store(false)
-				time.Sleep(untilCopied)
+				time.Sleep(retryDelay.Max + untilCopied)
 				if c.stores().Named("us") != nil {
 					t.Errorf("the store is not removed: %v", c.stores())
 				}
 			})
 		})
 	}
+}
+
+// REGION-4
+func TestARemovalListsTheRemainingStores(t *testing.T) {
+	withRegions(t, testTransit, "eu1", func(t *testing.T, c *testRegions) {
+		layers := c.pushMany(pageSize + 20)
+		c.addAll()
+		time.Sleep(time.Minute)
+		c.write(c.regions["ap"].Store, layers[0].Key, []byte("x"))
+		for _, l := range layers {
+			check(t, c.primary.Delete(t.Context(), l.Key))
+		}
+		c.regions["ap"].blobs.Set(blobstest.Fault{Action: "list", Before: blobs.ErrUnavailable})
+		c.must(`change_region_store {region: "us" step: REGION_STORE_STEP_REMOVE}`)
+		time.Sleep(5 * time.Minute)
+		if c.stores().Named("us") == nil {
+			t.Fatal("the store was removed although another cannot be listed")
+		}
+		c.regions["ap"].blobs.Set()
+		time.Sleep(time.Minute)
+		if c.stores().Named("us") != nil {
+			t.Fatalf("the store is not removed: %v", c.stores())
+		}
+		c.expectIn("eu ap", layers...)
+	})
+}
+
+func TestAStoreThatCannotBeWrittenIsTheLastTarget(t *testing.T) {
+	withRegions(t, testTransit, "eu1", func(t *testing.T, c *testRegions) {
+		c.addAll()
+		eu := c.regions["eu"]
+		for name, fault := range map[string]*atomic.Bool{"full": &eu.full, "hanging": &eu.writesHang, "rejected": &eu.rejected} {
+			fault.Store(true)
+			time.Sleep(2 * untilCopied)
+			if last := c.nodes["eu1"].Targets(t.Context())[2]; last.Region != "eu" || last.WriteErr == nil || last.Err != nil {
+				t.Errorf("%s: the last target is %s, with %v and %v", name, last.Region, last.WriteErr, last.Err)
+			}
+			fault.Store(false)
+			time.Sleep(untilCopied)
+			if first := c.nodes["eu1"].Targets(t.Context())[0]; first.Region != "eu" {
+				t.Errorf("%s: after the repair, the first target is %s", name, first.Region)
+			}
+		}
+	})
 }

@@ -1,0 +1,181 @@
+package replica
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"iter"
+	"slices"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/pontoon-registry/pontoon/blobs"
+	"github.com/pontoon-registry/pontoon/blobs/paced"
+	"github.com/pontoon-registry/pontoon/meta"
+)
+
+const (
+	// listingTimeout limits the wait for the next object of a listing.
+	listingTimeout = time.Minute
+	// concurrentStats limits the requests that confirm missing copies.
+	concurrentStats = 16
+)
+
+// Listing is a store that ListCopies checks.
+type Listing struct {
+	Store blobs.Store
+	// Region is empty unless the store is regional. Only recorded copies count in a regional store, because no others are read.
+	Region string
+	// Err is why the store is not checked. ListCopies sets it if the store fails, and counts no further copies there.
+	Err error
+	// Missing counts the expected layers that are absent or have the wrong size.
+	Missing int64
+
+	next func() (blobs.Object, error, bool)
+	last blobs.Object
+}
+
+// ListedLayer is the result of ListCopies for one layer.
+type ListedLayer struct {
+	paced.Layer
+	// Lost is true if the layer is marked as lost. No store is then expected to have it.
+	Lost bool
+	// Regions holds the regions that have a recorded copy.
+	Regions []string
+	// Found counts the listed stores that have the layer.
+	Found int
+}
+
+// ListCopies compares the layers that the local state has under storeName with the keys and sizes in the stores. It calls visit for
+// each page of layers, and stops at its first error. Its memory does not depend on the number of layers.
+func ListCopies(ctx context.Context, ledger meta.Ledger, storeName string, stores []*Listing, visit func([]ListedLayer) error) error {
+	for _, s := range stores {
+		next, stop := iter.Pull2(listWithTimeout(ctx, s.Store))
+		defer stop()
+		s.next = next
+	}
+	for after := ""; ; {
+		page, next, err := readLayers(ctx, ledger, storeName, after)
+		if err != nil {
+			return err
+		}
+		for _, s := range stores {
+			if s.Err == nil {
+				s.Err = s.count(ctx, page)
+			}
+		}
+		if ctx.Err() != nil {
+			return context.Cause(ctx)
+		}
+		if err := visit(page); err != nil || next == "" {
+			return err
+		}
+		after = next
+	}
+}
+
+func listWithTimeout(ctx context.Context, store blobs.Store) iter.Seq2[blobs.Object, error] {
+	return func(yield func(blobs.Object, error) bool) {
+		ctx, cancel := context.WithCancelCause(ctx)
+		defer cancel(nil)
+		timer := time.AfterFunc(listingTimeout, func() { cancel(context.DeadlineExceeded) })
+		defer timer.Stop()
+		for o, err := range store.List(ctx, "", "") {
+			timer.Stop()
+			if !yield(o, err) {
+				return
+			}
+			timer.Reset(listingTimeout)
+		}
+	}
+}
+
+// readLayers returns a page of layers in key order. next is empty after the last page.
+func readLayers(ctx context.Context, ledger meta.Ledger, storeName, after string) (page []ListedLayer, next string, err error) {
+	err = ledger.View(ctx, meta.Read{Local: true}, func(v *meta.View) error {
+		rows, more, err := v.Objects(storeName, "", after, pageSize)
+		if more {
+			next = rows[len(rows)-1].Key
+		}
+		stores := v.RegionStores()
+		for _, row := range rows {
+			d := meta.Digest(row.GetLive().GetDigest())
+			if d == "" {
+				continue
+			}
+			blob, err := v.StoredBlob(d)
+			if err != nil {
+				return err
+			}
+			l := ListedLayer{Layer: paced.Layer{Key: row.Key, Digest: d.String(), Size: blob.GetSize()}, Lost: blob.GetLost()}
+			for _, holder := range stores.Holders(blob) {
+				l.Regions = append(l.Regions, holder.GetRegion())
+			}
+			page = append(page, l)
+		}
+		return err
+	})
+	return page, next, err
+}
+
+// IsExpectedIn reports whether the layer should be in the store of a region. An empty region means a store for all layers.
+func (l ListedLayer) IsExpectedIn(region string) bool {
+	return !l.Lost && (region == "" || slices.Contains(l.Regions, region))
+}
+
+// count adds the store's copies to a page.
+func (s *Listing) count(ctx context.Context, page []ListedLayer) error {
+	missing := make([]bool, len(page))
+	stats, ctx := errgroup.WithContext(ctx)
+	stats.SetLimit(concurrentStats)
+	for i, l := range page {
+		if err := s.advance(l.Key); err != nil {
+			return errors.Join(err, stats.Wait())
+		}
+		listed := s.last.Key == l.Key && s.last.Size == l.Size
+		if !listed && l.IsExpectedIn(s.Region) { // The listing may be older than the state.
+			stats.Go(func() (err error) {
+				missing[i], err = isAbsent(ctx, s.Store, l.Layer)
+				return err
+			})
+		}
+	}
+	if err := stats.Wait(); err != nil {
+		return err
+	}
+	for i, l := range page {
+		if missing[i] {
+			s.Missing++
+		} else if l.IsExpectedIn(s.Region) {
+			page[i].Found++
+		}
+	}
+	return nil
+}
+
+// advance skips the listed objects that sort before key.
+func (s *Listing) advance(key string) error {
+	for s.last.Key < key {
+		o, err, more := s.next()
+		if err != nil {
+			return fmt.Errorf("list the layers: %w", err)
+		}
+		if !more {
+			break
+		}
+		s.last = o
+	}
+	return nil
+}
+
+// isAbsent reports whether a store lacks an object with the layer's key and size.
+func isAbsent(ctx context.Context, store blobs.Store, l paced.Layer) (bool, error) {
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	size, err := store.Stat(ctx, l.Key)
+	if errors.Is(err, blobs.ErrNotFound) {
+		return true, nil
+	}
+	return err == nil && size != l.Size, err
+}

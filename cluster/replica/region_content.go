@@ -1,0 +1,134 @@
+package replica
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/pontoon-registry/pontoon/blobs/paced"
+	"github.com/pontoon-registry/pontoon/cluster/owner"
+	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/health"
+)
+
+// sampleInterval is how often a node looks for a few recorded layers in each store.
+const sampleInterval = time.Minute
+
+var errDiverged = errors.New("it lacks a layer that another node has just verified there, so one of the nodes uses a copy of the store: " +
+	"give all nodes the same bucket or mount, and restart them")
+
+// contentCheck recognizes an older copy of a region's store, which has the same markers (REGION-7). One goroutine uses it.
+type contentCheck struct {
+	*Regions
+	region string
+	// checked is the time of the last check. It is zero if there was none since the node started or the store returned.
+	checked time.Time
+	// dropped is the key of a layer that was missing, until the store has it.
+	dropped string
+}
+
+func (c *contentCheck) step(ctx context.Context) error {
+	stores := c.Stores(ctx)
+	i := slices.IndexFunc(stores, func(s RegionStore) bool { return s.Region == c.region })
+	if i < 0 || len(stores) == 1 || (stores[i].Err != nil && !errors.Is(stores[i].Err, errDiverged)) {
+		c.checked = time.Time{}
+		c.watched[c.region].diverged.Store(false)
+		return nil
+	}
+	s := stores[i]
+	if err := c.checkRepair(ctx, s); err != nil || c.watched[c.region].diverged.Load() {
+		return err
+	}
+	if time.Since(c.checked) < sampleInterval {
+		return nil
+	}
+	list, err := c.needsListing(ctx, s)
+	if list {
+		c.dropped, err = c.dropMissingCopies(ctx, s)
+	}
+	if err == nil {
+		c.checked = time.Now()
+	}
+	return err
+}
+
+// checkRepair rejects the store while the dropped copy is recorded again, but is still missing for this node.
+func (c *contentCheck) checkRepair(ctx context.Context, s RegionStore) error {
+	if c.dropped == "" {
+		return nil
+	}
+	recorded, missing, err := c.findCopy(ctx, meta.Read{Local: true}, s, c.dropped)
+	if missing { // The local state may be from before the copy was dropped.
+		recorded, missing, err = c.findCopy(ctx, meta.Read{}, s, c.dropped)
+	}
+	if err != nil {
+		return err
+	}
+	isOnlyCopier := slices.Equal(c.nodesOf(c.region), []string{c.cfg.Peers.Self()})
+	c.watched[c.region].diverged.Store(missing && !isOnlyCopier)
+	if recorded && !missing {
+		c.dropped = ""
+	}
+	return nil
+}
+
+// needsListing reports whether the store may have been exchanged unnoticed, or lacks a layer of a sample that includes the newest.
+func (c *contentCheck) needsListing(ctx context.Context, s RegionStore) (bool, error) {
+	if c.checked.IsZero() && slices.Contains(c.nodesOf(c.region), c.cfg.Peers.Self()) {
+		return true, nil
+	}
+	sample, err := owner.Layers(ctx, c.cfg.Ledger, c.cfg.StoreName)
+	for _, l := range sample {
+		if _, missing, err := c.findCopy(ctx, meta.Read{Local: true}, s, l.Key()); missing || err != nil {
+			return missing, err
+		}
+	}
+	return false, err
+}
+
+// findCopy reports whether a key has recorded copies in a store and in another, and if so, whether the store lacks it.
+func (r *Regions) findCopy(ctx context.Context, read meta.Read, s RegionStore, key string) (recorded, missing bool, err error) {
+	l, err := r.locate(ctx, read, key)
+	if err != nil || !l.isIn(s.Region) || len(l.holders) == 1 {
+		return false, false, err
+	}
+	missing, err = isAbsent(ctx, s.Blobs, l.Layer)
+	return true, missing, storeError(s.Region, err)
+}
+
+// dropMissingCopies lists a store, and has the layers that it lacks copied again. It returns the key of one of them. It keeps the
+// last record of a layer, so that a node with a wrong store marks nothing as lost.
+func (r *Regions) dropMissingCopies(ctx context.Context, s RegionStore) (example string, err error) {
+	listing := &Listing{Store: s.Blobs, Region: s.Region}
+	err = ListCopies(ctx, r.cfg.Ledger, r.cfg.StoreName, []*Listing{listing}, func(page []ListedLayer) error {
+		health.Progress(ctx)
+		if listing.Err != nil {
+			return storeError(s.Region, listing.Err)
+		}
+		r.dropping.Lock()
+		defer r.dropping.Unlock()
+		var missing []paced.Layer
+		for _, l := range page {
+			if l.Found > 0 || !l.IsExpectedIn(s.Region) {
+				continue
+			}
+			current, err := r.locate(ctx, meta.Read{Local: true}, l.Key)
+			if err != nil {
+				return err
+			}
+			if current.isIn(s.Region) && len(current.holders) > 1 {
+				missing = append(missing, l.Layer)
+			}
+		}
+		if len(missing) == 0 {
+			return nil
+		}
+		if err := r.dropCopies(ctx, s.ID, missing...); err != nil {
+			return err
+		}
+		example = missing[0].Key
+		return nil
+	})
+	return example, err
+}
