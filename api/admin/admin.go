@@ -56,6 +56,8 @@ type Config struct {
 	Protection Protection
 	// Regions gives access to the regional stores. It may be nil.
 	Regions Regions
+	// Inventory lists the stores before a copy is released. If nil, only the records of copies are checked.
+	Inventory Inventory
 	// Doctor diagnoses the cluster. If nil, DoctorService is unimplemented.
 	Doctor Doctor
 	// Audit is the audit log. If nil, nothing is recorded and AuditService is unimplemented.

@@ -22,15 +22,16 @@ type Stores interface {
 
 // oldStoreService implements OldStoreService, the API of stores that were imported in place.
 type oldStoreService struct {
-	ledger meta.Ledger
-	stores Stores
+	ledger    meta.Ledger
+	stores    Stores
+	inventory Inventory
 }
 
 func newOldStoreService(c Config) adminv1connect.OldStoreServiceHandler {
 	if c.Stores == nil {
 		return adminv1connect.UnimplementedOldStoreServiceHandler{}
 	}
-	return oldStoreService{c.Ledger, c.Stores}
+	return oldStoreService{c.Ledger, c.Stores, c.Inventory}
 }
 
 // maxLostLayers limits the lost layers of one store in a response.
@@ -62,9 +63,39 @@ func (o oldStoreService) ListOldStores(ctx context.Context, req *adminv1.ListOld
 		if !req.GetBrief() && !s.GetGone() && hasLayers {
 			wg.Go(func() { s.Problems = o.stores.Problems(ctx, s.GetName()) })
 		}
+		if !req.GetBrief() && s.GetServed().GetLayers() == 0 {
+			wg.Go(func() { s.KeepReason = o.keepReason(ctx, s) })
+		}
 	}
 	wg.Wait()
 	return out, nil
+}
+
+// keepReason returns why the migrated layers must not be deleted from a store, or "".
+func (o oldStoreService) keepReason(ctx context.Context, s *adminv1.OldStore) string {
+	if o.inventory == nil || s.GetGone() || s.GetSettled().GetLayers() == 0 || s.GetUnused().GetLayers() == 0 {
+		return ""
+	}
+	if err := o.inventory.CheckMigrated(ctx, s.GetName()); err != nil {
+		return err.Error()
+	}
+	return ""
+}
+
+// checkDecommission returns an error if garbage collection could delete the last copy of a migrated layer from a store.
+func (o oldStoreService) checkDecommission(ctx context.Context, name string) error {
+	var row meta.Adopted
+	err := viewAsCaller(ctx, o.ledger, policy.Everything, func(v callerView) (err error) {
+		row, err = v.AdoptedStore(name)
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	if reason := o.keepReason(ctx, oldStoreOf(row)); reason != "" {
+		return meta.Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_STORE, "store %s is still needed: %s", name, reason)
+	}
+	return nil
 }
 
 func oldStoreOf(row meta.Adopted) *adminv1.OldStore {
@@ -99,6 +130,11 @@ func (o oldStoreService) DecideOldStore(ctx context.Context, req *adminv1.Decide
 	}[req.GetDecision()]
 	if !ok {
 		return nil, invalidField(metav1.Noun_NOUN_STORE, "decision", "got %.80q, expected settle, stop, give-up or gone", req.GetDecision())
+	}
+	if verdict == metav1.StoreVerdict_STORE_VERDICT_GIVE_UP {
+		if err := o.checkDecommission(ctx, req.GetName()); err != nil {
+			return nil, err
+		}
 	}
 	return &adminv1.DecideOldStoreResponse{}, o.stores.Decide(ctx, envelope(ctx), req.GetName(), verdict)
 }

@@ -25,6 +25,18 @@ type Regions interface {
 	PrepareRegion(ctx context.Context, region string) (*metav1.Command, error)
 }
 
+// Inventory checks what the cluster's stores contain.
+type Inventory interface {
+	// OnlyInRegion lists the stores of the other regions, and calls visit for each of the region's layers that none of them has.
+	OnlyInRegion(ctx context.Context, region string, visit func(d meta.Digest, size int64) error) (warnings []string, err error)
+	// ImportedInRegion returns the imported stores that serve layers from the region's bucket or directory.
+	ImportedInRegion(ctx context.Context, region string) ([]string, error)
+	// CanReadRegion reports whether this node can read the region's store. A full store has a problem, but can be read.
+	CanReadRegion(ctx context.Context, region string) bool
+	// CheckMigrated lists the cluster's own stores, and returns an error unless they have the layers that were migrated from a store.
+	CheckMigrated(ctx context.Context, store string) error
+}
+
 const (
 	// regionImpactPage is the number of layers in one view, and maxImpactImages the number of images in a RegionImpact.
 	regionImpactPage, maxImpactImages = 2000, 100
@@ -34,14 +46,18 @@ const (
 
 // regionService implements RegionService.
 type regionService struct {
-	ledger  meta.Ledger
-	regions Regions
+	ledger    meta.Ledger
+	regions   Regions
+	inventory Inventory
 }
 
 // regionState holds the replicated rows of the stores, and this node's report on them.
 type regionState struct {
 	rows   meta.RegionStores
 	report *adminv1.ListRegionsResponse
+	// Only preview sets these: the imported stores inside the region's store, and whether that store can be read.
+	imported []string
+	readable bool
 }
 
 func (s regionState) store(region string) *adminv1.RegionStore {
@@ -137,7 +153,12 @@ func (s regionService) RemoveRegion(ctx context.Context, req *adminv1.RemoveRegi
 		return nil, err
 	}
 	store := state.store(region)
-	if impact.GetLayers() > 0 && store.GetProblem() != "" {
+	if len(state.imported) > 0 {
+		return nil, regionConflict("the store of region %s has the only copy of layers that were imported in place: "+
+			"run `pontoon import migrate %s --wait` first; if they are destroyed, run `pontoon import decommission %[2]s --store-lost`",
+			region, state.imported[0])
+	}
+	if impact.GetLayers() > 0 && !state.readable {
 		return nil, regionConflict("the store of region %s has the only copy of %s, and cannot be read: "+
 			"repair it, or see `pontoon region declare-lost %[1]s --dry-run`", region, units.Count(impact.GetLayers(), "layer"))
 	}
@@ -166,7 +187,11 @@ func (s regionService) DeclareRegionLost(
 	if err != nil {
 		return nil, err
 	}
-	if state.store(region).GetProblem() == "" {
+	for _, name := range state.imported {
+		impact.Warnings = append(impact.Warnings, fmt.Sprintf("the imported store %s is in this store, and is not refilled: "+
+			"run `pontoon import migrate %[1]s`; if it is destroyed, run `pontoon import decommission %[1]s --store-lost`", name))
+	}
+	if state.readable {
 		impact.Warnings = append(impact.Warnings, "the store of region "+region+" passed its last check, so it may be intact")
 	}
 	switch {
@@ -181,24 +206,52 @@ func (s regionService) DeclareRegionLost(
 	return &adminv1.DeclareRegionLostResponse{Impact: impact}, err
 }
 
-// preview checks that a step is possible, and reads all layers to find those that depend on the region's store. Copies in unusable
-// stores do not count: after an outage, an operator could otherwise name the wrong region and discard the last intact copy.
+// preview checks that a step is possible, and finds the layers that depend on the region's store. Copies in unusable stores do not
+// count: after an outage, an operator could otherwise name the wrong region and discard the last intact copy.
 func (s regionService) preview(
 	ctx context.Context, step metav1.RegionStoreStep, region string,
 ) (regionState, *adminv1.RegionImpact, error) {
 	state, err := s.read(ctx, changeRegion(step, region, 0))
-	impact := &adminv1.RegionImpact{}
-	var others []string
-	for _, store := range state.report.GetStores() {
-		switch {
-		case store.GetRegion() == region:
-		case store.GetProblem() == "":
-			others = append(others, store.GetRegion())
-		default:
-			impact.Warnings = append(impact.Warnings,
-				fmt.Sprintf("the copies in region %s are not counted: %s", store.GetRegion(), store.GetProblem()))
-		}
+	if err != nil {
+		return state, nil, err
 	}
+	impact := &adminv1.RegionImpact{}
+	if s.inventory == nil {
+		state.readable = state.store(region).GetProblem() == ""
+		impact.Warnings = []string{"the other stores were not listed, and those that are unusable are not counted"}
+		return state, impact, s.addLayers(ctx, impact, state.recordedOnlyIn(region))
+	}
+	state.readable = s.inventory.CanReadRegion(ctx, region)
+	if state.imported, err = s.inventory.ImportedInRegion(ctx, region); err != nil {
+		return state, nil, err
+	}
+	impact.Warnings, err = s.inventory.OnlyInRegion(ctx, region, func(d meta.Digest, size int64) error {
+		return s.ledger.View(ctx, meta.Read{Local: true}, func(v *meta.View) error { return addImpact(impact, v, d, size) })
+	})
+	if err == nil && len(state.imported) > 0 {
+		err = s.addLayers(ctx, impact, func(_ *meta.View, b *metav1.Blob) bool { return slices.Contains(state.imported, b.GetStore()) })
+	} else if state.report.GetImportedLayers() > 0 {
+		impact.Warnings = append(impact.Warnings,
+			"layers that were imported in place have no copy in any region: keep the locations that `pontoon import status` shows")
+	}
+	return state, impact, err
+}
+
+// recordedOnlyIn returns a test for the layers that have a recorded copy in a region, and none in another usable store.
+func (s regionState) recordedOnlyIn(region string) func(*meta.View, *metav1.Blob) bool {
+	return func(v *meta.View, blob *metav1.Blob) bool {
+		if _, err := v.AdoptedStore(blob.GetStore()); err == nil || !s.rows.Has(blob, region) {
+			return false
+		}
+		return !slices.ContainsFunc(s.report.GetStores(), func(other *adminv1.RegionStore) bool {
+			return other.GetRegion() != region && other.GetProblem() == "" && s.rows.Has(blob, other.GetRegion())
+		})
+	}
+}
+
+// addLayers adds the selected layers to impact, except those that are already lost.
+func (s regionService) addLayers(ctx context.Context, impact *adminv1.RegionImpact, selects func(*meta.View, *metav1.Blob) bool) error {
+	var err error
 	var cursor *metav1.ScrubCursor
 	for more := true; more && err == nil; {
 		err = s.ledger.View(ctx, meta.Read{Local: true}, func(v *meta.View) (err error) {
@@ -207,38 +260,28 @@ func (s regionService) preview(
 			if more {
 				cursor = page[len(page)-1].Cursor()
 			}
-			return cmp.Or(err, addImpact(impact, v, page, region, others), context.Cause(ctx))
+			for _, l := range page {
+				if err == nil && !l.GetLost() && selects(v, l.Blob) {
+					err = addImpact(impact, v, l.Digest, l.GetSize())
+				}
+			}
+			return cmp.Or(err, context.Cause(ctx))
 		})
 	}
-	return state, impact, err
+	return err
 }
 
-// addImpact adds the layers that the region has, and none of the others.
-func addImpact(impact *adminv1.RegionImpact, v *meta.View, layers []meta.ScrubLayer, region string, others []string) error {
-	rows := v.RegionStores()
-	imported, err := v.AdoptedStores()
-	if err != nil {
-		return err
+// addImpact adds a layer and the images that need it.
+func addImpact(impact *adminv1.RegionImpact, v *meta.View, d meta.Digest, size int64) error {
+	impact.Layers++
+	impact.Bytes += size
+	if impact.GetMoreImages() {
+		return nil
 	}
-	for _, l := range layers {
-		has := func(region string) bool { return rows.Has(l.Blob, region) }
-		inPlace := slices.ContainsFunc(imported, func(s meta.Adopted) bool { return s.Name == l.GetStore() })
-		if l.GetLost() || inPlace || !has(region) || slices.ContainsFunc(others, has) {
-			continue
-		}
-		impact.Layers++
-		impact.Bytes += l.GetSize()
-		if impact.GetMoreImages() {
-			continue
-		}
-		images, more, err := v.AffectedImages(l.Digest, maxImpactImages)
-		if err != nil {
-			return err
-		}
-		images = append(images, impact.GetImages()...)
-		slices.Sort(images)
-		images = slices.Compact(images)
-		impact.Images, impact.MoreImages = images[:min(len(images), maxImpactImages)], more || len(images) > maxImpactImages
-	}
-	return nil
+	images, more, err := v.AffectedImages(d, maxImpactImages)
+	images = append(images, impact.GetImages()...)
+	slices.Sort(images)
+	images = slices.Compact(images)
+	impact.Images, impact.MoreImages = images[:min(len(images), maxImpactImages)], more || len(images) > maxImpactImages
+	return err
 }

@@ -72,7 +72,7 @@ func newServices(c Config) []service {
 		serve(adminv1connect.NewReplicaServiceHandler)(newReplicaService(c.Storage)),
 		serve(adminv1connect.NewStorageServiceHandler)(storageService{c.Ledger, c.Storage, c.Scrub}),
 		serve(adminv1connect.NewScrubServiceHandler)(scrubService{c.Ledger, c.Scrub}),
-		serve(adminv1connect.NewRegionServiceHandler)(regionService{c.Ledger, c.Regions}),
+		serve(adminv1connect.NewRegionServiceHandler)(regionService{c.Ledger, c.Regions, c.Inventory}),
 		serve(adminv1connect.NewProtectionServiceHandler)(protectionService{c.Protection}),
 		serve(adminv1connect.NewTagBatchServiceHandler)(tagBatchService{&repositoryService{history, images, c.ReadOnly}, c.Audit}),
 		serve(adminv1connect.NewTrustServiceHandler)(&trustService{c.Trust}),

@@ -27,7 +27,7 @@ func newImportDecommission(a *app) *cobra.Command {
 			"  pontoon import decommission old --store-lost   # the bucket was deleted too early",
 		Args: exactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			s, err := a.getLegacyStore(cmd, args[0], true)
+			s, err := a.getLegacyStore(cmd, args[0], storeLost || !consent.Dry)
 			if err != nil {
 				return err
 			}
@@ -63,5 +63,6 @@ func decommissionPreview(s *adminv1.OldStore) string {
 	verb.Say(&b, "  - the old registry, and any other cluster that imported this store in place, then lose these layers")
 	verb.Say(&b, "  - objects that were not imported are kept: links, uploads, and layers that no imported image references")
 	verb.Say(&b, "  - nothing more can be imported from this store")
+	verb.Warn(&b, nonEmpty(s.GetKeepReason()))
 	return b.String()
 }

@@ -20,7 +20,7 @@ func newImportStatus(a *app) *cobra.Command {
 		Args:    func(cmd *cobra.Command, args []string) error { return exactArgs(min(len(args), 1))(cmd, args) },
 		RunE: func(cmd *cobra.Command, args []string) error {
 			req := &adminv1.ListOldStoresRequest{Name: cmp.Or(args...)}
-			res, err := call(cmd.Context(), a, oldStoreService, oldStoreClient.ListOldStores, req)
+			res, err := callListing(cmd.Context(), a, oldStoreService, oldStoreClient.ListOldStores, req)
 			if err != nil {
 				return err
 			}
@@ -46,7 +46,11 @@ func (a *app) getLegacyStore(cmd *cobra.Command, name string, brief bool) (*admi
 		return nil, usageErrorf(cmd, "STORE is empty")
 	}
 	req := &adminv1.ListOldStoresRequest{Name: name, Brief: brief}
-	res, err := call(cmd.Context(), a, oldStoreService, oldStoreClient.ListOldStores, req)
+	send := callListing[oldStoreClient, adminv1.ListOldStoresRequest, adminv1.ListOldStoresResponse]
+	if brief {
+		send = call
+	}
+	res, err := send(cmd.Context(), a, oldStoreService, oldStoreClient.ListOldStores, req)
 	if err != nil {
 		return nil, err
 	}
@@ -57,7 +61,8 @@ func (a *app) getLegacyStore(cmd *cobra.Command, name string, brief bool) (*admi
 }
 
 func (a *app) decideLegacyStore(ctx context.Context, name, decision string) error {
-	_, err := call(ctx, a, oldStoreService, oldStoreClient.DecideOldStore, &adminv1.DecideOldStoreRequest{Name: name, Decision: decision})
+	req := &adminv1.DecideOldStoreRequest{Name: name, Decision: decision}
+	_, err := callListing(ctx, a, oldStoreService, oldStoreClient.DecideOldStore, req)
 	return err
 }
 
@@ -113,6 +118,8 @@ func legacyStoreState(s *adminv1.OldStore) string {
 	case served:
 		return fmt.Sprintf("in use: the old registry's garbage-collect could delete layers "+
 			"until `pontoon import migrate %s` has copied them", s.GetName())
+	case s.GetKeepReason() != "":
+		return "still needed: " + s.GetKeepReason()
 	case unused && s.GetNeededByBackup() != "":
 		return fmt.Sprintf("no layer is served from it, but backup %s still needs it", s.GetNeededByBackup())
 	case unused && s.GetGivenUp():

@@ -22,7 +22,7 @@ func newRegionDeclareLost(a *app) *cobra.Command {
 		RunE: func(cmd *cobra.Command, args []string) error {
 			send := func(preview bool) (*adminv1.DeclareRegionLostResponse, error) {
 				req := &adminv1.DeclareRegionLostRequest{Region: args[0], DryRun: preview, AcceptLoss: acceptLoss}
-				return call(cmd.Context(), a, regionService.withTimeout(noTimeout), regionClient.DeclareRegionLost, req)
+				return callListing(cmd.Context(), a, regionService, regionClient.DeclareRegionLost, req)
 			}
 			return previewAndDelete(a, cmd, flags, send, func(w io.Writer, action string, res *adminv1.DeclareRegionLostResponse) {
 				verb.Say(w, "%s the records of all copies in region %s, so that its store is refilled", action, args[0])

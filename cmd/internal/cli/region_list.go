@@ -28,7 +28,7 @@ func newRegionList(a *app) *cobra.Command {
 			"  filled      in use, and receiving new layers\n" +
 			"  draining    being removed\n" +
 			"  lost        declared lost, and refilled when an empty store replaces it, or after `pontoon region add`\n" +
-			"  UNUSABLE    the responding node cannot use it",
+			"  UNUSABLE    the responding node cannot read it or cannot write to it",
 		Example: "  pontoon region list\n  pontoon region list --wait 1h", Args: exactArgs(0),
 		RunE: func(cmd *cobra.Command, _ []string) error { return a.showRegions(cmd.Context(), wait) },
 	}

@@ -15,12 +15,13 @@ func newRegionRemove(a *app) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "remove REGION", Short: "Stop using the store of a region",
 		Long: "Remove the store of a region whose nodes have left the cluster. The store receives no more layers. It is read until\n" +
-			"its layers have two other copies, or one if only one store remains. Pontoon does not empty it.",
+			"its layers have two other copies, or one if only one store remains. Pontoon does not empty it.\n\n" +
+			"The remaining stores are listed first. Layers that were imported in place from this store must be migrated.",
 		Example: "  pontoon region remove ap --dry-run\n  pontoon region remove ap", Args: exactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			send := func(preview bool) (*adminv1.RemoveRegionResponse, error) {
 				req := &adminv1.RemoveRegionRequest{Region: args[0], DryRun: preview, Force: force}
-				return call(cmd.Context(), a, regionService.withTimeout(noTimeout), regionClient.RemoveRegion, req)
+				return callListing(cmd.Context(), a, regionService, regionClient.RemoveRegion, req)
 			}
 			return previewAndDelete(a, cmd, flags, send, func(w io.Writer, action string, res *adminv1.RemoveRegionResponse) {
 				verb.Say(w, "%s region %s; keep its store until `pontoon region list` shows it as not added", action, args[0])

@@ -159,7 +159,10 @@ func registryURL(ts *testscript.TestScript) string {
 	var out strings.Builder
 	a := newApp(stdio{strings.NewReader(""), &out, io.Discard}, testProcess())
 	socket := filepath.Join(ts.Getenv("REGISTRY_CLUSTER_DATADIR"), config.SocketName)
-	ts.Check(a.execute(ctx, []string{"status", "-o", "json", "--socket", socket}))
+	err := a.execute(ctx, []string{"status", "-o", "json", "--socket", socket})
+	if out.Len() == 0 { // A node that is not ready also prints its status.
+		ts.Check(err)
+	}
 	var s struct {
 		Node struct {
 			RegistryURL string `json:"registryUrl"`

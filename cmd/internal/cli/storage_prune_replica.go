@@ -15,19 +15,21 @@ func newStoragePruneReplica(a *app) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "prune-replica", Short: "Free space in a full replica",
 		Long: "Delete from the replica the layers and backups that the primary store has already deleted, without waiting for\n" +
-			"replica.keepfor. The replica has their last copy, so you can no longer restore the deleted images.",
+			"replica.keepfor. The replica has their last copy, so you can no longer restore the deleted images.\n\n" +
+			"Both stores are listed first. Nothing is deleted while a layer is missing from both.",
 		Example: "  pontoon storage prune-replica --dry-run\n  pontoon storage prune-replica", Args: exactArgs(0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			service := replicaService.withTimeout(noTimeout)
-			plan, err := call(cmd.Context(), a, service, replicaClient.PruneReplica, &adminv1.PruneReplicaRequest{DryRun: true})
+			dryRun := &adminv1.PruneReplicaRequest{DryRun: true}
+			plan, err := callListing(cmd.Context(), a, replicaService, replicaClient.PruneReplica, dryRun)
 			if err != nil {
 				return err
 			}
+			verb.Warn(cmd.ErrOrStderr(), plan.GetWarnings())
 			preview := func(w io.Writer) { verb.Say(w, "would delete %s; this cannot be undone", describePruned(plan)) }
 			if yes, err := a.confirmChange(cmd, consent, plan, preview); !yes {
 				return err
 			}
-			res, err := call(cmd.Context(), a, service, replicaClient.PruneReplica, &adminv1.PruneReplicaRequest{})
+			res, err := callListing(cmd.Context(), a, replicaService, replicaClient.PruneReplica, &adminv1.PruneReplicaRequest{})
 			if err != nil {
 				return err
 			}

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/pontoon-registry/pontoon/api/metrics"
-	"github.com/pontoon-registry/pontoon/blobs"
 	"github.com/pontoon-registry/pontoon/cluster"
 	"github.com/pontoon-registry/pontoon/cluster/adopt"
 	"github.com/pontoon-registry/pontoon/cluster/adopted"
@@ -18,15 +17,15 @@ import (
 func (r *registry) openLegacyStores(context.Context) error {
 	r.legacyStores = JoinLegacyStores(adopted.Config{
 		Ledger:    r.ledger,
-		Stores:    r.store.legacy.Stores,
-		Own:       r.store.blobs,
+		Stores:    r.storesToMigrate(),
+		Own:       jobStore{r.store.blobs, r},
 		OwnName:   r.store.name,
 		Attempts:  r.batch.Begin,
 		Node:      r.cfg.Cluster.NodeName,
 		Log:       r.log,
-		Admit:     func(ctx context.Context) error { return r.storeIdentity.Admit(ctx) },
+		Admit:     r.admitWrite,
 		Replicate: r.replicateUncommitted,
-		OwnKeys:   func() blobs.KeyWriter { return r.store.current().keys },
+		OwnKeys:   r.jobKeys,
 	}, r.node)
 	r.store.adopted = r.legacyStores
 	return r.metrics.WatchAdopted(func() metrics.AdoptedStats { return metrics.AdoptedStats(r.legacyStores.Figures()) })

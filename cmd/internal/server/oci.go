@@ -28,7 +28,7 @@ func (r *registry) openLayers(context.Context) error {
 	c.Store, c.Adopted = r.clientStore, importedStores{r}
 	c.Regions = r.regionsForPush()
 	c.Attempts = r.batch.Begin
-	c.Owned, c.Admit, c.Elsewhere = r.gc.checkCanMarkLost, r.storeIdentity.Admit, r.checkNotElsewhere
+	c.Owned, c.Admit, c.Elsewhere = r.gc.checkCanMarkLost, r.admitWrite, r.checkNotElsewhere
 	r.configureRegionalPulls(c)
 	if err := r.openCache(c); err != nil {
 		return err

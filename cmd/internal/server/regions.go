@@ -62,6 +62,9 @@ func (r *registry) openRegions(context.Context) error {
 		Stores:         stores,
 		Claim:          func(ctx context.Context, region string) error { return r.gc.claimStore(ctx, r.regionStores[region]) },
 		BackupsPending: r.backupCopiesPending,
+		Imported:       r.ImportedInRegion,
+		ProbeWrite:     r.probeRegionWrite,
+		RejectedWrite:  func(region string) error { return r.regionStores[region].health.rejectedWrite() },
 		Peers:          regionPeers{r.node},
 		Cache:          func() *cache.Cache { return r.cache },
 		BytesPerSecond: home.Bandwidth,
@@ -72,6 +75,14 @@ func (r *registry) openRegions(context.Context) error {
 	}
 	addLeaderJob(r.node, "region-fill", r.regions.Lead)
 	return nil
+}
+
+func (r *registry) probeRegionWrite(ctx context.Context, region string) error {
+	system, err := r.node.System()
+	if err != nil {
+		return err
+	}
+	return r.regionStores[region].probeWrite(ctx, system.GetEpoch())
 }
 
 func (r *registry) addRegionJobs() {

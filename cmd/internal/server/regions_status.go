@@ -43,7 +43,7 @@ func (r *registry) readRegions(ctx context.Context) (report protection.Regions, 
 	errs, configured := map[string]error{}, map[string]protection.ConfiguredStore{}
 	if r.regions != nil {
 		for _, s := range r.regions.Stores(ctx) {
-			errs[s.Region] = s.Err
+			errs[s.Region] = cmp.Or(s.Err, s.WriteErr)
 		}
 	}
 	for _, c := range r.cfg.Regions {

@@ -73,6 +73,7 @@ type registry struct {
 	replicas      [2]*replica.Replica // by the index of the primary store in roles; nil without a replica
 	regionStores  map[string]*store   // by region, including store; nil without regional settings
 	regions       *replica.Regions    // nil without regional settings
+	listedLayers  atomic.Int64        // the progress of the running calls of listRemaining
 	cache         *cache.Cache
 	batch         *seal.Batch // names the storage keys that this process writes
 

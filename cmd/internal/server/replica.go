@@ -199,7 +199,7 @@ func (r *registry) checkReplica(ctx context.Context) error {
 func (r *registry) StorageStatus(ctx context.Context) *adminv1.GetStorageResponse {
 	roles := r.roles.state.Load()
 	i := roles.primary
-	out := &adminv1.GetStorageResponse{Primary: r.roles.stores[i].location, Jobs: r.storageJobs(ctx)}
+	out := &adminv1.GetStorageResponse{Primary: r.roles.stores[i].location, Jobs: r.storageJobs(ctx), ListedLayers: r.listedLayers.Load()}
 	if !r.hasReplica() {
 		return out
 	}

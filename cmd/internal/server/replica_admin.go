@@ -49,6 +49,9 @@ func (r *registry) ClaimReplica(ctx context.Context, _ *adminv1.ClaimReplicaRequ
 func (r *registry) PruneReplica(ctx context.Context, req *adminv1.PruneReplicaRequest) (*adminv1.PruneReplicaResponse, error) {
 	out := &adminv1.PruneReplicaResponse{}
 	return out, r.withReplica(ctx, "prune the replica", func(second *replica.Replica) (err error) {
+		if out.Warnings, err = r.checkPrunable(ctx); err != nil {
+			return err
+		}
 		out.Layers, out.Bytes, err = second.Prune(ctx, req.GetDryRun())
 		return err
 	})

@@ -22,7 +22,7 @@ func (r *registry) openScans(context.Context) error {
 	c.Open, c.Scanned = r.blobReader(r.clientStore), r.metrics.ScanCounter()
 	c.Token, c.User, c.Authority = r.auth.ScannerToken, auth.ScannerUser, r.trust.PublicCA
 	c.Cache, c.Replicate = r.proxy, r.replicateUncommitted
-	c.Store, c.StoreName, c.Admit = r.clientStore, r.store.name, r.storeIdentity.Admit
+	c.Store, c.StoreName, c.Admit = jobStore{r.clientStore, r}, r.store.name, r.admitWrite
 	c.Attempts = r.batch.Begin
 	if r.cfg.ScansNeedCertificate() {
 		c.Loopback = http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {

@@ -48,6 +48,7 @@ type accessHealth struct {
 	// rejections counts the rejections since the last success. lastRejection is the time of the latest one.
 	rejections    int
 	lastRejection time.Time
+	lastReason    string
 	lastSuccess   time.Time
 	// probeRejected records that the probe was rejected too, so a successful probe means that the problem is fixed.
 	probeRejected bool
@@ -103,6 +104,7 @@ func (h *storeHealth) record(access *accessHealth, err error) {
 		return
 	}
 	access.rejections, access.lastRejection = access.rejections+1, time.Now()
+	access.lastReason = reason
 	if access.problem != "" || access.rejections >= maxRejections {
 		h.setUnhealthy(access, reason, err)
 		return
@@ -164,6 +166,16 @@ func (h *storeHealth) problem() string {
 		}
 	}
 	return ""
+}
+
+// rejectedWrite returns an error if the store has rejected the last real write, and that was recent.
+func (h *storeHealth) rejectedWrite() error {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if time.Since(h.writes.lastRejection) < observationTTL {
+		return errors.New(h.writes.lastReason)
+	}
+	return nil
 }
 
 // setFixedCredentials records why SIGHUP cannot load new credentials.

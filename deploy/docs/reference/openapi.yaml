@@ -4608,6 +4608,9 @@ components:
           type: string
         ok:
           type: boolean
+        resource:
+          type: string
+          description: The JobProblem.resource of the problem that explains this failed check. Empty if there is none.
         timedOut:
           type: boolean
           description: True if the check did not return within its timeout.
@@ -5939,6 +5942,10 @@ components:
           type: array
           description: The jobs of all reachable members that check, copy or back up stored data.
           items: {$ref: '#/components/schemas/pontoon.admin.v1.JobHealth'}
+        listedLayers:
+          type: string
+          format: int64
+          description: The layers that the responding node has checked so far, while it lists the stores before a copy is released.
         primary:
           type: string
           description: The location of the primary store.
@@ -6340,8 +6347,20 @@ components:
         advice:
           type: string
           description: What the operator should do.
+        id:
+          type: string
+          description: The kind of problem, such as store-missing. Unlike the message, it is stable. A problem of no specific kind has the name of its job. Empty if the node runs an earlier release.
         message:
           type: string
+        procedure:
+          type: string
+          description: The page of the manual that has the procedure, if there is one.
+        resource:
+          type: string
+          description: What has failed, such as cluster, store, replica, backups or region/NAME. Empty if that is unknown.
+        secondary:
+          type: boolean
+          description: True if another listed problem of the same resource explains this one, and should be solved first.
     pontoon.admin.v1.JoinToken:
       type: object
       description: JoinToken describes a join token without revealing it.
@@ -7337,6 +7356,9 @@ components:
         kind:
           type: string
           description: 'One of: node, region (the nodes of any one region, if the members are in several), disks (the data directories of all nodes), bucket (the primary store) and site (disks and bucket). With regional stores, regional_store (any one of them) and whole_region (nodes and store) replace bucket, region and site.'
+        notChecked:
+          type: boolean
+          description: True if the loss is not survivable only because a check has no current result.
         survivable:
           type: boolean
           description: True only if this was verified, and no later problem is known.
@@ -7485,6 +7507,9 @@ components:
           type: string
         voter:
           type: boolean
+        writeProblem:
+          type: string
+          description: Why the member could not accept a write although it responds. Such a voter does not add to the failure tolerance.
     pontoon.admin.v1.MemberSpec:
       type: object
       description: MemberSpec grants a role on all repositories of a project.
@@ -7999,6 +8024,9 @@ components:
           type: boolean
         gone:
           type: boolean
+        keepReason:
+          type: string
+          description: Why the store must be kept although no layer is served from it, according to a listing of the cluster's own stores.
         lost:
           allOf: [{$ref: '#/components/schemas/pontoon.admin.v1.LayerCount'}]
           description: The layers that were found missing or corrupt, and are treated as absent.
@@ -8696,6 +8724,10 @@ components:
         layers:
           type: string
           format: int64
+        warnings:
+          type: array
+          description: The problems that a listing of both stores has found.
+          items: {type: string}
     pontoon.admin.v1.ReadSnapshotRequest:
       type: object
       properties:

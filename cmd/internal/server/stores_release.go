@@ -1,0 +1,171 @@
+package server
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/pontoon-registry/pontoon/blobs"
+	"github.com/pontoon-registry/pontoon/cluster/replica"
+	"github.com/pontoon-registry/pontoon/cmd/config"
+	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/units"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+// listRemaining lists the cluster's own stores before a copy is released, and calls uncopied for each layer that none of them has.
+// It leaves out the store of the region without, if that is not empty. A store that cannot be listed has no copies.
+func (r *registry) listRemaining(ctx context.Context, without string, uncopied func(replica.ListedLayer) error) ([]string, error) {
+	stores := slices.DeleteFunc(r.allStores(ctx), func(s listedStore) bool {
+		return s.role == roleImported || (s.role == roleRegional && s.region == without)
+	})
+	var listings []*replica.Listing
+	for _, s := range stores {
+		listings = append(listings, &replica.Listing{Store: s.store.blobs, Region: s.region, Err: s.admit(ctx)})
+	}
+	var checked int64
+	defer func() { r.listedLayers.Add(-checked) }()
+	err := replica.ListCopies(ctx, r.ledger, r.store.name, listings, func(page []replica.ListedLayer) error {
+		checked += int64(len(page))
+		r.listedLayers.Add(int64(len(page)))
+		for _, l := range page {
+			if l.Found > 0 {
+				continue
+			}
+			if err := uncopied(l); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+	var warnings []string
+	for i, l := range listings {
+		name := stores[i].name
+		if l.Region != "" {
+			name = "region " + l.Region
+		}
+		if l.Err != nil {
+			warnings = append(warnings, fmt.Sprintf("the copies in %s are not counted: %v", name, l.Err))
+		} else if l.Missing > 0 {
+			warnings = append(warnings, fmt.Sprintf("%s lacks %s", name, units.Count(l.Missing, "layer")))
+		}
+	}
+	return warnings, err
+}
+
+// OnlyInRegion implements admin.Inventory.
+func (r *registry) OnlyInRegion(ctx context.Context, region string, visit func(meta.Digest, int64) error) ([]string, error) {
+	return r.listRemaining(ctx, region, func(l replica.ListedLayer) error {
+		d, err := meta.ParseDigest(l.Digest)
+		if err != nil || !l.IsExpectedIn(region) {
+			return err
+		}
+		return visit(d, l.Size)
+	})
+}
+
+// CanReadRegion implements admin.Inventory.
+func (r *registry) CanReadRegion(ctx context.Context, region string) bool {
+	return slices.ContainsFunc(r.allStores(ctx), func(s listedStore) bool { return s.region == region && s.admit(ctx) == nil })
+}
+
+// CheckMigrated implements admin.Inventory.
+func (r *registry) CheckMigrated(ctx context.Context, name string) error {
+	warnings, err := r.listRemaining(ctx, "", func(l replica.ListedLayer) error {
+		algorithm, hex, _ := strings.Cut(l.Digest, ":")
+		key := blobs.OldFolder + "blobs/" + algorithm + "/" + hex[:2] + "/" + hex + "/data"
+		err := r.ledger.View(ctx, meta.Read{Local: true}, func(v *meta.View) error {
+			_, err := v.Object(name, key)
+			return err
+		})
+		if meta.KindOf(err) == metav1.Kind_KIND_UNKNOWN { // The layer was not imported, or its old object is deleted.
+			return nil
+		}
+		return cmp.Or(err, fmt.Errorf("the migrated layer %s was not found in the cluster's own storage: restore it there, "+
+			"or run `pontoon gc verify --mark-lost` and push its images again from the old registry", l.Digest))
+	})
+	return withWarnings(err, warnings)
+}
+
+// checkPrunable returns an error if a layer is in neither store. The replica may have it under a deleted key, and its older backups
+// may be the last that can be restored completely.
+func (r *registry) checkPrunable(ctx context.Context) ([]string, error) {
+	warnings, err := r.listRemaining(ctx, "", func(l replica.ListedLayer) error {
+		if l.Lost {
+			return nil
+		}
+		return fmt.Errorf("layer %s was found in neither store, so the replica's older data may be needed: "+
+			"repair the primary store, or accept the loss with `pontoon gc verify --mark-lost`", l.Digest)
+	})
+	return warnings, withWarnings(err, warnings)
+}
+
+func withWarnings(err error, warnings []string) error {
+	if err == nil || len(warnings) == 0 {
+		return err
+	}
+	return fmt.Errorf("%w (%s)", err, strings.Join(warnings, "; "))
+}
+
+// ImportedInRegion implements admin.Inventory.
+func (r *registry) ImportedInRegion(ctx context.Context, region string) (names []string, err error) {
+	samples := map[string]string{} // a key of each imported store that needs a comparison
+	err = r.ledger.View(ctx, meta.Read{Local: true}, func(v *meta.View) error {
+		rows, err := v.AdoptedStores()
+		for _, row := range rows {
+			served, _, err := v.ServedFrom(row.Name, "", 1)
+			switch {
+			case err != nil:
+				return err
+			case len(served) == 0 || row.IsGone:
+			case slices.Contains(row.GetPlaces(), v.RegionStores().Named(region).GetLocation()):
+				names = append(names, row.Name)
+			default:
+				samples[row.Name] = served[0].GetKey()
+			}
+		}
+		return err
+	})
+	for _, old := range r.cfg.Stores {
+		if key := samples[old.Name]; key != "" && r.regionContains(ctx, region, old.Storage, key) {
+			names = append(names, old.Name)
+		}
+	}
+	return names, err
+}
+
+// regionContains reports whether deleting a region's bucket or directory would delete an imported store, which has the given key.
+func (r *registry) regionContains(ctx context.Context, region string, old config.StorageConfig, key string) bool {
+	own, configured := r.cfg.Region(region)
+	switch {
+	case !configured || own.Storage.IsBucket() != old.IsBucket():
+		return false
+	case !old.IsBucket():
+		return containsDirectory(own.Storage.Filesystem.RootDirectory, old.Filesystem.RootDirectory)
+	case own.Storage.SameBucket(old):
+		return true
+	}
+	ctx, cancel := context.WithTimeout(ctx, storeRequestTimeout)
+	defer cancel()
+	_, err := r.regionStores[region].bucket.Old.Stat(ctx, key) // One bucket can have several endpoints.
+	return err == nil
+}
+
+// containsDirectory reports whether inner is outer or below it, also through links and second mounts.
+func containsDirectory(outer, inner string) bool {
+	want, _ := os.Stat(outer) // Destroyed directories are compared by name.
+	if resolved, err := filepath.EvalSymlinks(inner); err == nil {
+		inner = resolved
+	}
+	for ; inner != filepath.Dir(inner); inner = filepath.Dir(inner) {
+		got, _ := os.Stat(inner)
+		if inner == filepath.Clean(outer) || os.SameFile(want, got) {
+			return true
+		}
+	}
+	return false
+}
