@@ -14,8 +14,8 @@ import (
 
 func (w *fixture) recoverAsGuest(incarnation uint64, before string) (life string) {
 	life = before + meta.DateLife(meta.GuestLifePrefix, time.Now().UnixNano())
+	w.must(Tick()) // in place of the new Raft configuration
 	recovery := &metav1.RaiseIncarnation{Incarnation: incarnation, NodeId: "n", Life: life}
-	w.must(&metav1.Command{Kind: &metav1.Command_RaiseVersion{RaiseVersion: &metav1.RaiseVersion{Version: meta.NewestVersion}}})
 	w.must(&metav1.Command{Kind: &metav1.Command_RaiseIncarnation{RaiseIncarnation: recovery}})
 	return life
 }
@@ -41,11 +41,12 @@ func TestBackupsOfAGuestContinueTheClusterAndExpireLater(t *testing.T) {
 			}
 		}
 		expect(false)
+		w.must(&metav1.Command{Kind: &metav1.Command_RaiseVersion{RaiseVersion: &metav1.RaiseVersion{Version: meta.NewestVersion}}})
 		life := w.recoverAsGuest(2, "")
 		expect(false, true)
 		w.recoverAsGuest(3, life+".")
 		expect(false, true, true)
-		w.checkRestore(w.lineage().Snapshots[1].Place)
+		w.checkRestore(w.lineage().Snapshots[2].Place)
 		guest = false
 		expect(false, true, true, false)
 		w.cfg.Keep = 1
