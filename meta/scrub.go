@@ -160,15 +160,15 @@ func (t *change) dropScrubFinding(d Digest) {
 	}
 }
 
-func (r *rows) hasReadError(d Digest) bool {
-	return lookup[metav1.ScrubFinding](r, digestKey(nil, rangeScrubFinding, d)).GetFault() == metav1.ScrubFault_SCRUB_FAULT_ERROR
+func (r *rows) isUnreadable(d Digest) bool {
+	return lookup[metav1.ScrubFinding](r, digestKey(nil, rangeScrubFinding, d)).GetUnreadable()
 }
 
-// Unreadable reports whether a layer has a recorded read error, and the next upload of its content replaces it.
-func (v *View) Unreadable(d Digest) bool {
-	if !v.hasReadError(d) {
-		return false
-	}
+// Unreadable reports whether no copy of a layer could be read, so that the next upload of its content replaces it.
+func (v *View) Unreadable(d Digest) bool { return v.isUnreadable(d) }
+
+// RecordsUnreadable reports whether the cluster's version accepts ScrubFinding.Unreadable.
+func (v *View) RecordsUnreadable() bool {
 	system, err := v.System()
 	return err == nil && system.GetVersion() >= versionOfScaling
 }

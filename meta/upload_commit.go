@@ -39,11 +39,10 @@ func (t uploads) commitUpload(c *metav1.CommitUpload) (*metav1.Result, error) {
 	end := uploadEnd{digest: d, size: c.GetSize(), key: c.GetKey(), completed: c.GetCompleted()}
 	blob := t.tx.blob(d)
 	adopted := blob != nil && blob.GetStore() != u.GetStore() && t.tx.adoptedStore(blob.GetStore()) != nil
-	unreadable := blob != nil && t.tx.system.GetVersion() >= versionOfScaling && t.tx.hasReadError(d)
 	switch {
 	case blob != nil && blob.GetSize() != c.GetSize() && !adopted: // the size of an imported blob is not verified
 		return nil, invalid(metav1.Noun_NOUN_SIZE, "blob %s: got %d bytes, it has %d", d, c.GetSize(), blob.GetSize())
-	case blob == nil || blob.GetLost() || adopted || unreadable || stores.isImprovedBy(blob, copies):
+	case blob == nil || blob.GetLost() || adopted || t.tx.isUnreadable(d) || stores.isImprovedBy(blob, copies):
 		// This push repairs a lost or unreadable blob in all repositories (BLOB-7). It also replaces an imported object, which
 		// may be corrupt or may be deleted by the registry that wrote it.
 		t.tx.relocate(d, blob, &metav1.Blob{Size: c.GetSize(), Store: u.GetStore(), Key: c.GetKey(), Copies: copies})

@@ -137,6 +137,10 @@ func (b storedBlob) noteUnreadable(ctx context.Context, store blobs.Source) {
 		Digest: b.digest.Bytes(), Store: b.row.GetStore(), Key: b.row.GetKey(),
 		Fault: metav1.ScrubFault_SCRUB_FAULT_ERROR, Error: strings.ToValidUTF8(text[:min(len(text), meta.MaxScrubText)], ""),
 	}}}
+	_ = b.Ledger.View(ctx, meta.Read{Local: true}, func(v *meta.View) error { // After a failure, only the error is recorded.
+		note.Findings[0].Unreadable = v.RecordsUnreadable()
+		return nil
+	})
 	_, err := b.pusher(pullsActor()).Propose(ctx, &metav1.Command{Kind: &metav1.Command_NoteScrub{NoteScrub: note}})
 	b.Log.ErrorContext(ctx, "blob is unreadable: fix the store, or push the blob again, to any repository",
 		"digest", b.digest.String(), "key", b.row.GetKey(), "recorded", err == nil)

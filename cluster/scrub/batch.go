@@ -34,10 +34,11 @@ type batch struct {
 	*Job
 	layers []meta.ScrubLayer
 	// to is the cursor after the layers, and problem is the error that the metadata has recorded.
-	to      *metav1.ScrubCursor
-	problem string
-	epoch   string
-	regions meta.RegionStores
+	to                *metav1.ScrubCursor
+	problem           string
+	epoch             string
+	regions           meta.RegionStores
+	recordsUnreadable bool
 	// requested is true if an operator has requested the pass.
 	requested bool
 	// replicaID is empty unless both this node and the cluster have a replica. replicaFull is true if the replica should
@@ -85,12 +86,13 @@ func (j *Job) readBatch(v *meta.View, row *metav1.Scrub, end uint32, limit int) 
 	j.starts.ignoreUpTo(v.Index())
 	pass := row.GetRunning()
 	b := &batch{
-		Job:       j,
-		to:        &metav1.ScrubCursor{Slice: end},
-		problem:   row.GetProblem(),
-		regions:   v.RegionStores(),
-		requested: pass.GetRequested(),
-		skipped:   map[string]error{},
+		Job:               j,
+		to:                &metav1.ScrubCursor{Slice: end},
+		problem:           row.GetProblem(),
+		regions:           v.RegionStores(),
+		recordsUnreadable: v.RecordsUnreadable(),
+		requested:         pass.GetRequested(),
+		skipped:           map[string]error{},
 		note: &metav1.NoteScrub{
 			Pass:   pass.GetStarted().GetIndex(),
 			From:   pass.GetCursor(),
@@ -164,7 +166,7 @@ func (b *batch) checkWithRetries(ctx context.Context, l meta.ScrubLayer) error {
 		skipped := b.skipped[l.GetStore()]
 		b.mu.Unlock()
 		if skipped != nil && !l.GetLost() {
-			b.addFinding(l, metav1.ScrubFault_SCRUB_FAULT_ERROR, errorText(skipped))
+			b.addFinding(l, metav1.ScrubFault_SCRUB_FAULT_ERROR, skipped)
 			return nil
 		}
 		var index uint64
@@ -189,7 +191,7 @@ func (b *batch) checkWithRetries(ctx context.Context, l meta.ScrubLayer) error {
 			return storeErr
 		}
 		if attempt == layerAttempts {
-			b.addFinding(l, metav1.ScrubFault_SCRUB_FAULT_ERROR, errorText(err))
+			b.addFinding(l, metav1.ScrubFault_SCRUB_FAULT_ERROR, err)
 			if storeErr != nil {
 				b.mu.Lock()
 				b.skipped[l.GetStore()] = err
@@ -225,22 +227,27 @@ func (b *batch) probe(ctx context.Context, l meta.ScrubLayer, failure error) err
 	}
 }
 
-func (b *batch) addFinding(l meta.ScrubLayer, fault metav1.ScrubFault, text string) {
+func (b *batch) addFinding(l meta.ScrubLayer, fault metav1.ScrubFault, cause error) {
+	var text string
+	if cause != nil {
+		text = errorText(cause)
+	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.note.Findings = append(b.note.Findings, &metav1.ScrubFinding{
-		Digest: l.Digest.Bytes(),
-		Store:  l.GetStore(),
-		Key:    l.GetKey(),
-		Fault:  fault,
-		Error:  text,
+		Digest:     l.Digest.Bytes(),
+		Store:      l.GetStore(),
+		Key:        l.GetKey(),
+		Fault:      fault,
+		Error:      text,
+		Unreadable: b.recordsUnreadable && errors.Is(cause, errUnreadable),
 	})
 }
 
 // addIntact records that a layer is intact. repaired is true if it was damaged or marked as lost.
 func (b *batch) addIntact(l meta.ScrubLayer, repaired bool) {
 	if l.HasFinding || l.GetLost() {
-		b.addFinding(l, metav1.ScrubFault_SCRUB_FAULT_UNSPECIFIED, "")
+		b.addFinding(l, metav1.ScrubFault_SCRUB_FAULT_UNSPECIFIED, nil)
 	}
 	if repaired {
 		b.mu.Lock()

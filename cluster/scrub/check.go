@@ -18,6 +18,9 @@ import (
 // errRepair marks the errors of a repair.
 var errRepair = errors.New("repair from the replica")
 
+// errUnreadable marks a layer whose stores all responded, and none of which delivered it (SCRUB-7).
+var errUnreadable = errors.New("no copy is readable")
+
 func layerAt(key string, l meta.ScrubLayer) paced.Layer {
 	return paced.Layer{Key: key, Digest: l.Digest.String(), Size: l.GetSize()}
 }
@@ -60,6 +63,8 @@ func (b *batch) check(ctx context.Context, l meta.ScrubLayer) error {
 		b.starts.noteRepair()
 		b.addIntact(l, true)
 		return nil
+	case blobs.IsUnreadable(readErr) && (errors.Is(err, replica.ErrNoCopy) || b.isUnreadableInReplica(ctx, l)):
+		return fmt.Errorf("%w: %w", errUnreadable, readErr)
 	case !errors.Is(err, replica.ErrNoCopy):
 		return fmt.Errorf("%w: %w", errRepair, err)
 	case readErr != nil:
@@ -77,11 +82,16 @@ func (b *batch) check(ctx context.Context, l meta.ScrubLayer) error {
 		}
 	}
 	if fault == paced.Missing {
-		b.addFinding(l, metav1.ScrubFault_SCRUB_FAULT_MISSING, "")
+		b.addFinding(l, metav1.ScrubFault_SCRUB_FAULT_MISSING, nil)
 	} else {
-		b.addFinding(l, metav1.ScrubFault_SCRUB_FAULT_CORRUPT, "")
+		b.addFinding(l, metav1.ScrubFault_SCRUB_FAULT_CORRUPT, nil)
 	}
 	return nil
+}
+
+func (b *batch) isUnreadableInReplica(ctx context.Context, l meta.ScrubLayer) bool {
+	_, err := b.reader.Check(ctx, b.cfg.Replica.Blobs, layerAt(meta.ReplicaKey(l.GetKey()), l))
+	return blobs.IsUnreadable(err) && b.cfg.Replica.Probe(ctx) == nil
 }
 
 // read returns the fault of a layer in its own store.

@@ -47,6 +47,8 @@ type copyResult struct {
 
 func (r copyResult) isIntact() bool { return r.err == nil && r.fault == paced.Intact }
 
+func (r copyResult) mayBeReadable() bool { return !blobs.IsUnreadable(r.err) }
+
 // readCopies checks a layer in the stores concurrently. It leaves out the stores that are unavailable (SCRUB-6).
 func (b *batch) readCopies(ctx context.Context, l meta.ScrubLayer, stores []*metav1.RegionStore) []copyResult {
 	rate := int64(slowestCheck)
@@ -87,7 +89,8 @@ func (b *batch) checkRegions(ctx context.Context, l meta.ScrubLayer) error {
 	if l.GetLost() {
 		return b.searchRegions(ctx, l)
 	}
-	results := b.readCopies(ctx, l, b.regions.Holders(l.Blob))
+	holders := b.regions.Holders(l.Blob)
+	results := b.readCopies(ctx, l, holders)
 	hasIntact := slices.ContainsFunc(results, copyResult.isIntact)
 	var failed error
 	for _, r := range results {
@@ -99,6 +102,9 @@ func (b *batch) checkRegions(ctx context.Context, l meta.ScrubLayer) error {
 		if r.err != nil {
 			failed = errors.Join(failed, fmt.Errorf("region %s: %w", r.store.GetRegion(), r.err))
 		}
+	}
+	if failed != nil && len(results) == len(holders) && !slices.ContainsFunc(results, copyResult.mayBeReadable) {
+		return fmt.Errorf("%w: %w", errUnreadable, failed)
 	}
 	if failed != nil {
 		return failed
@@ -121,7 +127,7 @@ func (b *batch) checkRegions(ctx context.Context, l meta.ScrubLayer) error {
 	if err := b.probe(ctx, l, nil); err != nil { // The pass pauses if no store is left (SCRUB-3).
 		return err
 	}
-	b.addFinding(l, metav1.ScrubFault_SCRUB_FAULT_ERROR, "no available region has an intact copy")
+	b.addFinding(l, metav1.ScrubFault_SCRUB_FAULT_ERROR, errors.New("no available region has an intact copy"))
 	return nil
 }
 
@@ -159,6 +165,6 @@ func (b *batch) searchRegions(ctx context.Context, l meta.ScrubLayer) error {
 		b.addIntact(l, true)
 		return nil
 	}
-	b.addFinding(l, fault, "")
+	b.addFinding(l, fault, nil)
 	return nil
 }

@@ -140,3 +140,29 @@ func TestAnUnreadableCopyIsDroppedOnlyIfAnotherRegionIsIntact(t *testing.T) {
 		r.expectCopies(both, "eu", "us")
 	})
 }
+
+// SCRUB-7
+func TestALayerIsUnreadableOnlyIfEveryCopyIs(t *testing.T) {
+	run(t, func(t *testing.T, f *fixture) {
+		r := f.addRegions()
+		both, failing, unknown := r.pushToBoth("both"), r.pushToBoth("status 500"), r.pushToBoth("unknown")
+		f.primary.unreadable.Store(both.key, true)
+		f.second.unreadable.Store(both.key, true)
+		f.second.unreadable.Store(failing.key, blobs.ErrUnavailable)
+		f.primary.unreadable.Store(unknown.key, true)
+		f.second.unreadable.Store(unknown.key, blobs.ErrUnavailable)
+		f.lead()
+		for _, outage := range []bool{true, false} {
+			f.second.down.Store(outage)
+			f.scrub()
+			f.view(func(v *meta.View) error {
+				for l, want := range map[layer]bool{both: !outage, failing: false, unknown: false} {
+					if v.Unreadable(l.digest) != want {
+						t.Errorf("outage %v: layer %q is unreadable: %v, want %v", outage, l.content, !want, want)
+					}
+				}
+				return nil
+			})
+		}
+	})
+}

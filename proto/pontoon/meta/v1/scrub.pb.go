@@ -389,7 +389,9 @@ type ScrubFinding struct {
 	Key    string                 `protobuf:"bytes,3,opt,name=key,proto3" json:"key,omitempty"`
 	Fault  ScrubFault             `protobuf:"varint,4,opt,name=fault,proto3,enum=pontoon.meta.v1.ScrubFault" json:"fault,omitempty"`
 	// The text of the error, for SCRUB_FAULT_ERROR.
-	Error         string `protobuf:"bytes,5,opt,name=error,proto3" json:"error,omitempty"`
+	Error string `protobuf:"bytes,5,opt,name=error,proto3" json:"error,omitempty"`
+	// All stores of the layer responded, and none delivered it. The next upload replaces the layer.
+	Unreadable    bool `protobuf:"varint,6,opt,name=unreadable,proto3" json:"unreadable,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -457,6 +459,13 @@ func (x *ScrubFinding) GetError() string {
 		return x.Error
 	}
 	return ""
+}
+
+func (x *ScrubFinding) GetUnreadable() bool {
+	if x != nil {
+		return x.Unreadable
+	}
+	return false
 }
 
 // RequestScrub starts a pass that is not spread over time. During such a pass, it queues one more.
@@ -638,13 +647,16 @@ const file_pontoon_meta_v1_scrub_proto_rawDesc = "" +
 	"\x06layers\x18\x01 \x01(\x03R\x06layers\x12\x14\n" +
 	"\x05bytes\x18\x02 \x01(\x03R\x05bytes\x12\x1a\n" +
 	"\brepaired\x18\x03 \x01(\x03R\brepaired\x12\x1a\n" +
-	"\brecopied\x18\x04 \x01(\x03R\brecopied\"\x97\x01\n" +
+	"\brecopied\x18\x04 \x01(\x03R\brecopied\"\xb7\x01\n" +
 	"\fScrubFinding\x12\x16\n" +
 	"\x06digest\x18\x01 \x01(\fR\x06digest\x12\x14\n" +
 	"\x05store\x18\x02 \x01(\tR\x05store\x12\x10\n" +
 	"\x03key\x18\x03 \x01(\tR\x03key\x121\n" +
 	"\x05fault\x18\x04 \x01(\x0e2\x1b.pontoon.meta.v1.ScrubFaultR\x05fault\x12\x14\n" +
-	"\x05error\x18\x05 \x01(\tR\x05error\"D\n" +
+	"\x05error\x18\x05 \x01(\tR\x05error\x12\x1e\n" +
+	"\n" +
+	"unreadable\x18\x06 \x01(\bR\n" +
+	"unreadable\"D\n" +
 	"\fRequestScrub\x12\x1c\n" +
 	"\tscheduled\x18\x01 \x01(\bR\tscheduled\x12\x16\n" +
 	"\x06cancel\x18\x02 \x01(\bR\x06cancel\"\xa0\x02\n" +
