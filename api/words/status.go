@@ -76,7 +76,7 @@ func garbageStatus(s *adminv1.StoreStatus, formatTime When) (out Lines) {
 func storeProblems(status *adminv1.GetStatusResponse) (out Lines) {
 	s := status.GetStore()
 	explained := slices.ContainsFunc(causesOf(status.GetJobs()), func(p JobProblem) bool {
-		return p.Resource == "store" || p.Resource == "cluster"
+		return p.Resource == "store" || p.Resource == "cluster" || strings.HasPrefix(p.Resource, "region/")
 	})
 	if s.GetKnown() && !s.GetOwned() && !explained {
 		out.add("problem", "garbage collection is stopped: %s", s.GetProblem())

@@ -112,12 +112,19 @@ func (c cause) markConsequences(root report, reports []report) {
 		}
 	}
 	for _, r := range reports {
-		dependent := r.GetId() == r.job.GetName() && slices.Contains(c.dependents, r.GetResource())
-		explained := dependent || r.GetResource() == root.GetResource()
+		explained := c.isNeededBy(r) || r.GetResource() == root.GetResource()
 		if explained && nodes[r.job.GetNode()] && !r.isGrouped() {
 			r.Resource, r.Secondary = root.GetResource(), true
 		}
 	}
+}
+
+// isNeededBy reports whether r is an unspecific error of a job that needs the resource of c.
+func (c cause) isNeededBy(r report) bool {
+	if c.id == "region-store" {
+		return slices.Contains([]string{"gc", "scrub", "region-stores", "region-fill", "region-backups"}, r.GetId())
+	}
+	return r.GetId() == r.job.GetName() && slices.Contains(c.dependents, r.GetResource())
 }
 
 // Reports returns whether a job on the named node has a problem with one of the IDs.

@@ -16,6 +16,7 @@ func TestACauseHidesOnlyItsConsequences(t *testing.T) {
 		"a:store:store a:backup:wrong-key a:webhooks:":                                    "store wrong-key webhooks",
 		"a:backup: b:store-identity:same-store b:audit:":                                  "backup same-store",
 		"a:backup: a:replica: b:store:store":                                              "store",
+		"a:gc: a:region-stores:region-store a:backup:":                                    "region-store backup",
 		"a:gc: a:replica: a:replica-watch:":                                               "gc replica",
 	} {
 		var all []*adminv1.JobHealth

@@ -112,7 +112,8 @@ func decide(s scale, status *adminv1.GetStatusResponse) step {
 func isDispensable(self *adminv1.Member, status *adminv1.GetStatusResponse) bool {
 	var others int32
 	for _, m := range status.GetMembers() {
-		if m != self && m.GetVoter() && m.GetLastContact() != nil && m.GetLastContact().AsDuration() <= maxLeaderSilence {
+		follows := m.GetReachable() && m.GetLastContact() != nil && m.GetLastContact().AsDuration() <= maxLeaderSilence
+		if m != self && m.GetVoter() && follows {
 			others++
 		}
 	}
