@@ -63,7 +63,8 @@ func (o oldStoreService) ListOldStores(ctx context.Context, req *adminv1.ListOld
 		if !req.GetBrief() && !s.GetGone() && hasLayers {
 			wg.Go(func() { s.Problems = o.stores.Problems(ctx, s.GetName()) })
 		}
-		if !req.GetBrief() && s.GetServed().GetLayers() == 0 {
+		migrating := s.GetSettling() && s.GetServed().GetLayers() > 0
+		if !req.GetBrief() && !migrating {
 			wg.Go(func() { s.KeepReason = o.keepReason(ctx, s) })
 		}
 	}

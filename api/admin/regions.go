@@ -58,6 +58,9 @@ type regionState struct {
 	// Only preview sets these: the imported stores inside the region's store, and whether that store can be read.
 	imported []string
 	readable bool
+	// recordsDiffer is true if the listing has not confirmed all recorded copies.
+	recordsDiffer bool
+	version       uint32
 }
 
 func (s regionState) store(region string) *adminv1.RegionStore {
@@ -72,8 +75,9 @@ func (s regionState) store(region string) *adminv1.RegionStore {
 // read authorizes the caller and returns the current state. It also evaluates the given commands, without applying them.
 func (s regionService) read(ctx context.Context, try ...*metav1.Command) (state regionState, err error) {
 	err = viewAsCaller(ctx, s.ledger, policy.Everything, func(v callerView) (err error) {
-		state.rows = v.RegionStores()
-		if len(try) > 0 {
+		system, err := v.System()
+		state.rows, state.version = v.RegionStores(), system.GetVersion()
+		if err == nil && len(try) > 0 {
 			_, err = v.try(ctx, try...)
 		}
 		return err
@@ -154,13 +158,17 @@ func (s regionService) RemoveRegion(ctx context.Context, req *adminv1.RemoveRegi
 	}
 	store := state.store(region)
 	if len(state.imported) > 0 {
-		return nil, regionConflict("the store of region %s has the only copy of layers that were imported in place: "+
+		return nil, regionConflict("the store of region %s may have the only copy of layers that were imported in place: "+
 			"run `pontoon import migrate %s --wait` first; if they are destroyed, run `pontoon import decommission %[2]s --store-lost`",
 			region, state.imported[0])
 	}
 	if impact.GetLayers() > 0 && !state.readable {
 		return nil, regionConflict("the store of region %s has the only copy of %s, and cannot be read: "+
 			"repair it, or see `pontoon region declare-lost %[1]s --dry-run`", region, units.Count(impact.GetLayers(), "layer"))
+	}
+	if impact.GetLayers() > 0 && state.recordsDiffer && state.version < meta.StoreIdentityVersion {
+		return nil, regionConflict("the other stores lack layers of region %s, which a leader of the previous release would not copy: "+
+			"run `pontoon storage scrub --wait`, or finish the upgrade", region)
 	}
 	if len(store.GetNodes()) > 0 && !req.GetForce() {
 		return nil, field.See(regionConflict("region %s still has nodes (%s), which would have no store: "+
@@ -228,6 +236,7 @@ func (s regionService) preview(
 	impact.Warnings, err = s.inventory.OnlyInRegion(ctx, region, func(d meta.Digest, size int64) error {
 		return s.ledger.View(ctx, meta.Read{Local: true}, func(v *meta.View) error { return addImpact(impact, v, d, size) })
 	})
+	state.recordsDiffer = len(impact.GetWarnings()) > 0
 	if err == nil && len(state.imported) > 0 {
 		err = s.addLayers(ctx, impact, func(_ *meta.View, b *metav1.Blob) bool { return slices.Contains(state.imported, b.GetStore()) })
 	} else if state.report.GetImportedLayers() > 0 {

@@ -61,6 +61,8 @@ type Config struct {
 	Regions func(context.Context) []Region
 	// Adopted provides the imported stores. Their keys are not deleted until the store is decommissioned. It may be nil.
 	Adopted Adopted
+	// CheckMigrated returns an error if an imported store has the last copy of a migrated layer. It may be nil.
+	CheckMigrated func(ctx context.Context, store string) error
 	// Mark is checked before every delete. Warning: if it always returns nil, two clusters that share a bucket can delete
 	// each other's layers.
 	Mark Mark

@@ -104,6 +104,9 @@ func (s *sweeper) sweepDecommissioned(ctx context.Context) error {
 	defer func() { s.Collector, s.failedInARow = original, 0 }()
 	for _, row := range rows {
 		store, err := original.cfg.Adopted.Deletable(ctx, row.Name)
+		if check := original.cfg.CheckMigrated; err == nil && check != nil && row.GetSettled().GetBlobs() > 0 {
+			err = check(ctx, row.Name)
+		}
 		if err != nil {
 			s.recordTrouble("delete from an imported store", err)
 			continue

@@ -116,3 +116,6 @@ func (m *Markers) TryToWrite(ctx context.Context) error {
 	}
 	return err
 }
+
+// StoresProbes reports whether each call of TryToWrite leaves a version in a versioned bucket. m may be nil.
+func (m *Markers) StoresProbes() bool { return m != nil && m.acceptedProbe.Load() }

@@ -64,8 +64,8 @@ type Regions struct {
 	// limited has the configured rate limit.
 	limited   *paced.Reader
 	downloads downloads
-	// dropping keeps the listings of two stores from dropping the last two copies of a layer at once.
-	dropping sync.Mutex
+	// leads is true while Lead runs.
+	leads atomic.Bool
 	// Counters for metrics.
 	copiedBytes, remoteReads atomic.Int64
 }

@@ -1,10 +1,13 @@
 package replica
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
 	"time"
+
+	"golang.org/x/sync/errgroup"
 
 	"github.com/pontoon-registry/pontoon/blobs/paced"
 	"github.com/pontoon-registry/pontoon/cluster/owner"
@@ -65,7 +68,8 @@ func (c *contentCheck) checkRepair(ctx context.Context, s RegionStore) error {
 	if err != nil {
 		return err
 	}
-	isOnlyCopier := slices.Equal(c.nodesOf(c.region), []string{c.cfg.Peers.Self()})
+	copies := c.region == c.cfg.Home || c.leads.Load()
+	isOnlyCopier := copies && slices.Equal(c.nodesOf(c.region), []string{c.cfg.Peers.Self()})
 	c.watched[c.region].diverged.Store(missing && !isOnlyCopier)
 	if recorded && !missing {
 		c.dropped = ""
@@ -87,40 +91,51 @@ func (c *contentCheck) needsListing(ctx context.Context, s RegionStore) (bool, e
 	return false, err
 }
 
-// findCopy reports whether a key has recorded copies in a store and in another, and if so, whether the store lacks it.
+// findCopy reports whether a key has recorded copies in a store and in another, and if so, whether only the other has it.
 func (r *Regions) findCopy(ctx context.Context, read meta.Read, s RegionStore, key string) (recorded, missing bool, err error) {
 	l, err := r.locate(ctx, read, key)
 	if err != nil || !l.isIn(s.Region) || len(l.holders) == 1 {
 		return false, false, err
 	}
 	missing, err = isAbsent(ctx, s.Blobs, l.Layer)
-	return true, missing, storeError(s.Region, err)
+	if missing {
+		missing, err = l.isInOtherStore(ctx, s)
+		return true, missing, err
+	}
+	return true, false, storeError(s.Region, err)
 }
 
-// dropMissingCopies lists a store, and has the layers that it lacks copied again. It returns the key of one of them. It keeps the
-// last record of a layer, so that a node with a wrong store marks nothing as lost.
+// isInOtherStore reports whether another store really has a layer that is recorded in s. The error is that of the stores that may
+// have it, but could not be checked.
+func (l regionLayer) isInOtherStore(ctx context.Context, s RegionStore) (_ bool, unchecked error) {
+	for _, other := range l.holders {
+		if other.ID == s.ID || !l.isIn(s.Region) {
+			continue
+		}
+		absent, err := true, other.Err
+		if err == nil {
+			absent, err = isAbsent(ctx, other.Blobs, l.Layer)
+		}
+		if err == nil && !absent {
+			return true, nil
+		}
+		unchecked = cmp.Or(unchecked, storeError(other.Region, err))
+	}
+	return false, unchecked
+}
+
+// dropMissingCopies lists a store, and has the layers that it lacks copied again. It returns the key of one of them. It drops a
+// record only if another store has the layer, because this node may be the one with the wrong store.
 func (r *Regions) dropMissingCopies(ctx context.Context, s RegionStore) (example string, err error) {
+	var unchecked error
 	listing := &Listing{Store: s.Blobs, Region: s.Region}
 	err = ListCopies(ctx, r.cfg.Ledger, r.cfg.StoreName, []*Listing{listing}, func(page []ListedLayer) error {
 		health.Progress(ctx)
 		if listing.Err != nil {
 			return storeError(s.Region, listing.Err)
 		}
-		r.dropping.Lock()
-		defer r.dropping.Unlock()
-		var missing []paced.Layer
-		for _, l := range page {
-			if l.Found > 0 || !l.IsExpectedIn(s.Region) {
-				continue
-			}
-			current, err := r.locate(ctx, meta.Read{Local: true}, l.Key)
-			if err != nil {
-				return err
-			}
-			if current.isIn(s.Region) && len(current.holders) > 1 {
-				missing = append(missing, l.Layer)
-			}
-		}
+		missing, err := r.findReplaceable(ctx, s, page)
+		unchecked = cmp.Or(unchecked, err)
 		if len(missing) == 0 {
 			return nil
 		}
@@ -130,5 +145,30 @@ func (r *Regions) dropMissingCopies(ctx context.Context, s RegionStore) (example
 		example = missing[0].Key
 		return nil
 	})
-	return example, err
+	return example, cmp.Or(err, unchecked)
+}
+
+// findReplaceable returns the layers of a page that a store lacks and another has, also if it fails for some.
+func (r *Regions) findReplaceable(ctx context.Context, s RegionStore, page []ListedLayer) ([]paced.Layer, error) {
+	layers := make([]paced.Layer, len(page))
+	var checks errgroup.Group
+	checks.SetLimit(concurrentStats)
+	for i, l := range page {
+		if l.Found > 0 || !l.IsExpectedIn(s.Region) {
+			continue
+		}
+		checks.Go(func() error {
+			current, err := r.locate(ctx, meta.Read{Local: true}, l.Key)
+			if err != nil {
+				return err
+			}
+			found, err := current.isInOtherStore(ctx, s)
+			if found {
+				layers[i] = l.Layer
+			}
+			return err
+		})
+	}
+	err := checks.Wait()
+	return slices.DeleteFunc(layers, func(l paced.Layer) bool { return l.Key == "" }), err
 }

@@ -192,6 +192,7 @@ func (r *Regions) download(ctx context.Context, d *download) error {
 		source := &bufferingSource{Source: regionSource{store.Blobs, r}, r: r, d: d}
 		defer source.close()
 		err := d.reader.Resuming(checkpoints, 0).CopyKey(ctx, store.Keys, source, d.Layer)
+		r.watched[d.region].noteCopy(err)
 		if errors.Is(err, blobs.ErrCorrupt) {
 			r.suspect(d.Layer, d.holders...)
 		}

@@ -141,6 +141,22 @@ func TestAStoreThatIsRolledBackIsRefilled(t *testing.T) {
 }
 
 // REGION-7
+func TestANodeWithAWrongStoreKeepsTheRecordOfTheLastCopy(t *testing.T) {
+	withRegions(t, testTransit, "eu1 ap1", func(t *testing.T, c *testRegions) {
+		c.addAll()
+		l := c.pushTo(10, "eu", "us", "ap")
+		node := c.nodes["eu1"]
+		wrong := node.Stores(t.Context())[0]
+		wrong.Blobs = newTestStore()
+		for _, region := range []string{"us", "ap"} {
+			check(t, c.regions[region].Delete(t.Context(), l.Key))
+		}
+		if dropped, err := node.dropMissingCopies(t.Context(), wrong); dropped != "" || err != nil {
+			t.Errorf("dropped %q: %v", dropped, err)
+		}
+	})
+}
+
 func TestANodeDoesNotUseACopyOfALiveStore(t *testing.T) {
 	withRegions(t, testTransit, "eu1 ap1", func(t *testing.T, c *testRegions) {
 		c.addAll()

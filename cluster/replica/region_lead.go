@@ -140,6 +140,8 @@ func (r *Regions) propose(ctx context.Context, c *metav1.Command) error {
 
 // Lead is the leader's job: it advances fills and removals, and starts the refill of lost stores. It returns nil when ctx is canceled.
 func (r *Regions) Lead(ctx context.Context) error {
+	r.leads.Store(true)
+	defer r.leads.Store(false)
 	health.Done(ctx, nil, time.Time{})
 	var wg sync.WaitGroup
 	for region := range r.watched {

@@ -24,6 +24,8 @@ const (
 	probeAttempts, probeRetry   = 3, 100 * time.Millisecond
 	// Writes are probed less often, because they cost more.
 	writeProbeInterval = 8 * time.Second
+	// fullFor is how long a store counts as full after a failed copy, unless that is retried.
+	fullFor = 2 * time.Minute
 )
 
 var (
@@ -52,6 +54,8 @@ type watchedStore struct {
 	target   targetChecker
 	// writeErr holds the result of the last write probe.
 	writeErr atomic.Pointer[error]
+	// fullAt is when a copy last found no room, in Unix nanoseconds. A successful copy clears it.
+	fullAt atomic.Int64
 	// diverged is true while other nodes write to another store with the same markers.
 	diverged atomic.Bool
 }
@@ -173,9 +177,21 @@ func (r *Regions) runWriteProbes(ctx context.Context, region string) {
 	}
 }
 
+// noteCopy records the result of writing a copy to the store.
+func (w *watchedStore) noteCopy(err error) {
+	if err == nil {
+		w.fullAt.Store(0)
+	} else if errors.Is(err, blobs.ErrNoRoom) {
+		w.fullAt.Store(time.Now().UnixNano())
+	}
+}
+
 // writeError returns RegionStore.WriteErr. A nearly full store may pass the probe and reject layers.
 func (r *Regions) writeError(region string) error {
 	err := *r.watched[region].writeErr.Load()
+	if time.Since(time.Unix(0, r.watched[region].fullAt.Load())) < fullFor {
+		err = cmp.Or(err, blobs.ErrNoRoom)
+	}
 	if err == nil && r.cfg.RejectedWrite != nil {
 		err = r.cfg.RejectedWrite(region)
 	}

@@ -27,7 +27,8 @@ func newImportDecommission(a *app) *cobra.Command {
 			"  pontoon import decommission old --store-lost   # the bucket was deleted too early",
 		Args: exactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			s, err := a.getLegacyStore(cmd, args[0], storeLost || !consent.Dry)
+			showsPreview := consent.Dry || !consent.Yes
+			s, err := a.getLegacyStore(cmd, args[0], storeLost || !showsPreview)
 			if err != nil {
 				return err
 			}

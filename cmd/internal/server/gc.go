@@ -47,6 +47,8 @@ type garbageCollection struct {
 	pause *outdated.Guard
 	// takeOthers takes ownership of the regional stores and the replica.
 	takeOthers func(context.Context) error
+	// checkMigrated is gc.Config.CheckMigrated.
+	checkMigrated func(context.Context, string) error
 	// hasReplica is true if this node has a replica configured. backups is nil if it has no backup location.
 	hasReplica bool
 	backups    *backups
@@ -86,7 +88,7 @@ func (r *registry) openGC(context.Context) (err error) {
 	roleProblem := func() string { return r.roles.state.Load().problem }
 	r.storeIdentity = newStoreIdentity(r.store, r.node, r.ledger, r.gc.mark.Prove, roleProblem, r.checkHomeStore, r.regionAdvice(), r.log)
 	r.gc.storeIdentity, r.gc.pause = r.storeIdentity, r.pause()
-	r.gc.takeOthers = r.takeOtherStores
+	r.gc.takeOthers, r.gc.checkMigrated = r.takeOtherStores, r.CheckMigrated
 	for _, s := range r.roles.stores {
 		if s != nil {
 			s.health.probe = func(ctx context.Context) error {
@@ -110,6 +112,7 @@ func newGarbageCollection(
 	g.observed.Store(&gcObservation{})
 	g.regions = func(context.Context) []gc.Region { return nil }
 	g.takeOthers = func(context.Context) error { return nil }
+	g.checkMigrated = func(context.Context, string) error { return nil }
 	if err := resetDir(g.scratch); err != nil {
 		return nil, err
 	}
@@ -121,6 +124,7 @@ func newGarbageCollection(
 		StoreName:        s.name,
 		Regions:          func(ctx context.Context) []gc.Region { return g.regions(ctx) },
 		Adopted:          s.adopted,
+		CheckMigrated:    func(ctx context.Context, name string) error { return g.checkMigrated(ctx, name) },
 		Mark:             g,
 		Schedule:         c.GC.Schedule,
 		Untagged:         c.GC.Untagged,

@@ -82,6 +82,9 @@ func (r *registry) probeRegionWrite(ctx context.Context, region string) error {
 	if err != nil {
 		return err
 	}
+	if r.regionStores[region].markers.StoresProbes() {
+		return nil // Only real writes then show a problem.
+	}
 	return r.regionStores[region].probeWrite(ctx, system.GetEpoch())
 }
 

@@ -33,11 +33,10 @@ func (r *registry) ledgerForImages() meta.Ledger {
 
 // Usable offers a store that does not accept writes only as a last resort, because it may have recovered.
 func (p pushRegions) Usable(ctx context.Context) (usable []apipush.RegionStore) {
-	const copiesOfAPush = 2
 	r := p.r
 	draining := slices.DeleteFunc(r.regions.Stores(ctx), acceptsLayers) // Running uploads may still use them.
 	for _, s := range slices.Concat(r.regions.Targets(ctx), draining) {
-		if !r.isUsable(s) || (s.WriteErr != nil && len(usable) >= copiesOfAPush) {
+		if !r.isUsable(s) {
 			continue
 		}
 		own := r.regionStores[s.Region]

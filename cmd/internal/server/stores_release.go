@@ -3,6 +3,7 @@ package server
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -18,11 +19,11 @@ import (
 )
 
 // listRemaining lists the cluster's own stores before a copy is released, and calls uncopied for each layer that none of them has.
-// It leaves out the store of the region without, if that is not empty. A store that cannot be listed has no copies.
-func (r *registry) listRemaining(ctx context.Context, without string, uncopied func(replica.ListedLayer) error) ([]string, error) {
-	stores := slices.DeleteFunc(r.allStores(ctx), func(s listedStore) bool {
-		return s.role == roleImported || (s.role == roleRegional && s.region == without)
-	})
+// It lists only the stores that remains selects. A store that cannot be listed has no copies.
+func (r *registry) listRemaining(
+	ctx context.Context, remains func(listedStore) bool, uncopied func(replica.ListedLayer) error,
+) ([]string, error) {
+	stores := slices.DeleteFunc(r.allStores(ctx), func(s listedStore) bool { return s.role == roleImported || !remains(s) })
 	var listings []*replica.Listing
 	for _, s := range stores {
 		listings = append(listings, &replica.Listing{Store: s.store.blobs, Region: s.region, Err: s.admit(ctx)})
@@ -59,7 +60,8 @@ func (r *registry) listRemaining(ctx context.Context, without string, uncopied f
 
 // OnlyInRegion implements admin.Inventory.
 func (r *registry) OnlyInRegion(ctx context.Context, region string, visit func(meta.Digest, int64) error) ([]string, error) {
-	return r.listRemaining(ctx, region, func(l replica.ListedLayer) error {
+	isOther := func(s listedStore) bool { return s.region != region }
+	return r.listRemaining(ctx, isOther, func(l replica.ListedLayer) error {
 		d, err := meta.ParseDigest(l.Digest)
 		if err != nil || !l.IsExpectedIn(region) {
 			return err
@@ -75,7 +77,8 @@ func (r *registry) CanReadRegion(ctx context.Context, region string) bool {
 
 // CheckMigrated implements admin.Inventory.
 func (r *registry) CheckMigrated(ctx context.Context, name string) error {
-	warnings, err := r.listRemaining(ctx, "", func(l replica.ListedLayer) error {
+	servesPulls := func(s listedStore) bool { return s.role != roleReplica }
+	warnings, err := r.listRemaining(ctx, servesPulls, func(l replica.ListedLayer) error {
 		algorithm, hex, _ := strings.Cut(l.Digest, ":")
 		key := blobs.OldFolder + "blobs/" + algorithm + "/" + hex[:2] + "/" + hex + "/data"
 		err := r.ledger.View(ctx, meta.Read{Local: true}, func(v *meta.View) error {
@@ -94,7 +97,8 @@ func (r *registry) CheckMigrated(ctx context.Context, name string) error {
 // checkPrunable returns an error if a layer is in neither store. The replica may have it under a deleted key, and its older backups
 // may be the last that can be restored completely.
 func (r *registry) checkPrunable(ctx context.Context) ([]string, error) {
-	warnings, err := r.listRemaining(ctx, "", func(l replica.ListedLayer) error {
+	all := func(listedStore) bool { return true }
+	warnings, err := r.listRemaining(ctx, all, func(l replica.ListedLayer) error {
 		if l.Lost {
 			return nil
 		}
@@ -139,6 +143,7 @@ func (r *registry) ImportedInRegion(ctx context.Context, region string) (names [
 }
 
 // regionContains reports whether deleting a region's bucket or directory would delete an imported store, which has the given key.
+// Buckets of one name count as the same unless a request shows otherwise.
 func (r *registry) regionContains(ctx context.Context, region string, old config.StorageConfig, key string) bool {
 	own, configured := r.cfg.Region(region)
 	switch {
@@ -152,7 +157,9 @@ func (r *registry) regionContains(ctx context.Context, region string, old config
 	ctx, cancel := context.WithTimeout(ctx, storeRequestTimeout)
 	defer cancel()
 	_, err := r.regionStores[region].bucket.Old.Stat(ctx, key) // One bucket can have several endpoints.
-	return err == nil
+	alias, otherRoot := own.Storage.AliasOf(old)
+	undecided := otherRoot || !errors.Is(err, blobs.ErrNotFound)
+	return err == nil || (undecided && own.Storage.SameBucket(alias))
 }
 
 // containsDirectory reports whether inner is outer or below it, also through links and second mounts.
