@@ -61,6 +61,9 @@ func (g *Guard) compareOne(ctx context.Context, d depth, l Location) finding {
 		f = before
 	}
 	f.tried, f.err = time.Now(), err
+	if f.Successor.Witnessed && f.witnessed != before.witnessed && g.leads.Load() {
+		g.publisherOf(l).recordWitness(ctx, l, f)
+	}
 	return f
 }
 

@@ -68,8 +68,22 @@ func (g *Guard) publisherOf(l Location) *publisher {
 func (p *publisher) publish(ctx context.Context, l Location, flush bool) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	return p.publishFinding(ctx, l, p.state.Load().findings.of(l), flush)
+}
+
+// recordWitness stores that the cluster has seen a takeover, before `pontoon status` reports it. Without that record, a restart
+// would pause the cluster.
+func (p *publisher) recordWitness(ctx context.Context, l Location, f finding) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	ctx, cancel := context.WithTimeout(ctx, firstTimeout)
+	defer cancel()
+	_ = p.publishFinding(ctx, l, f, true) // Lead retries.
+}
+
+// publishFinding implements publish. The caller must hold p.mu.
+func (p *publisher) publishFinding(ctx context.Context, l Location, f finding, flush bool) error {
 	s := p.state.Load()
-	f := s.findings.of(l)
 	if !s.mayRun() || s.findings.Guest || !f.Read || f.err != nil || l.Heads == nil {
 		return nil
 	}
