@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/pontoon-registry/pontoon/blobs"
@@ -54,6 +55,8 @@ type layerCopier struct {
 	dequeue      func(context.Context, []*metav1.ReplicaCopy) error
 	workers      sync.WaitGroup
 	slots, large chan struct{}
+	// paused prevents the start of further copies.
+	paused atomic.Bool
 
 	mu sync.Mutex // guards the fields below
 	// taken holds the copies that are running or are in done. done holds the finished copies that are not recorded yet.
@@ -80,8 +83,8 @@ func newLayerCopier(target copyTarget, dequeue func(context.Context, []*metav1.R
 type queuedLayer struct {
 	*metav1.ReplicaCopy
 	size int64
-	// released is true if only backups need the key.
-	released bool
+	// released is true if only backups need the key. replaced is true if the digest also has another, live key.
+	released, replaced bool
 }
 
 // dispatch goes through the queue once and starts its copies. It does not wait for the last of them. It returns errBackOff
@@ -122,7 +125,7 @@ func readQueue(v *meta.View, after *metav1.ReplicaCopy) (page []queuedLayer, mor
 	}
 	for _, queued := range copies {
 		object, err := v.Object(queued.GetStore(), queued.GetKey())
-		l := queuedLayer{queued, -1, object.GetCondemned() != nil}
+		l := queuedLayer{ReplicaCopy: queued, size: -1, released: object.GetCondemned() != nil}
 		if err != nil && meta.KindOf(err) != metav1.Kind_KIND_UNKNOWN {
 			return nil, false, err
 		}
@@ -132,6 +135,7 @@ func readQueue(v *meta.View, after *metav1.ReplicaCopy) (page []queuedLayer, mor
 			return nil, false, err
 		case l.released:
 			l.size = object.GetCondemned().GetSize()
+			l.replaced = blob != nil && !blob.GetLost()
 		case object.GetLive() != nil && !blob.GetLost():
 			l.size = blob.GetSize()
 		}
@@ -162,6 +166,10 @@ func (c *layerCopier) start(ctx context.Context, l queuedLayer) bool {
 	case <-ctx.Done():
 		return false
 	}
+	if c.paused.Load() {
+		c.releaseSlots(l)
+		return false
+	}
 	c.mu.Lock()
 	c.taken[id] = true
 	c.mu.Unlock()
@@ -169,10 +177,7 @@ func (c *layerCopier) start(ctx context.Context, l queuedLayer) bool {
 	c.workers.Go(func() {
 		defer close(finished)
 		c.run(ctx, id, l)
-		<-c.slots
-		if l.size > largeLayer {
-			<-c.large
-		}
+		c.releaseSlots(l)
 	})
 	if time.Since(time.Unix(0, l.GetWallTime())).Abs() < catchUpAge {
 		select {
@@ -181,6 +186,13 @@ func (c *layerCopier) start(ctx context.Context, l queuedLayer) bool {
 		}
 	}
 	return true
+}
+
+func (c *layerCopier) releaseSlots(l queuedLayer) {
+	<-c.slots
+	if l.size > largeLayer {
+		<-c.large
+	}
 }
 
 // run copies a layer and records the result. An error remains a problem while the copy is retried.
@@ -278,6 +290,11 @@ func (t *term) copyLayer(ctx context.Context, l queuedLayer) error {
 	err = reader.CopyAs(ctx, replica.Keys, copied.Key, source, original)
 	if t.reader.SourceFault(ctx, err, source, original) != paced.Intact {
 		return t.markLost(ctx, l.GetStore(), source, original)
+	}
+	if err != nil && l.replaced {
+		if _, readErr := t.reader.Check(ctx, source, original); blobs.IsUnreadable(readErr) {
+			return t.cfg.Admit(ctx) // A push has repaired the layer, and its new key is copied instead.
+		}
 	}
 	if err != nil {
 		return err

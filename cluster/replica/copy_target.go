@@ -3,13 +3,14 @@ package replica
 import (
 	"context"
 	"fmt"
+	"time"
 
 	"github.com/pontoon-registry/pontoon/blobs"
 	"github.com/pontoon-registry/pontoon/blobs/paced"
 )
 
-// targetChecker checks the target of a copy before and after the write. An unreadable object is replaced only once, because a store
-// that cannot read new objects either would otherwise receive the layer with every retry. It is safe for concurrent use.
+// targetChecker checks the target of a copy before and after the write. An unreadable object is replaced only once in 10 minutes,
+// because a store that cannot read new objects either would receive the layer with every retry. It is safe for concurrent use.
 type targetChecker struct{ unreadable damagedKeys }
 
 // needsCopy reports whether the layer must be written to the store.
@@ -29,6 +30,7 @@ func (c *targetChecker) readBack(ctx context.Context, reader *paced.Reader, stor
 	err := reader.Verify(ctx, store, l)
 	if blobs.IsUnreadable(err) {
 		c.unreadable.add(damagedLayer{Layer: l})
+		time.AfterFunc(10*time.Minute, func() { c.unreadable.remove(l.Key) })
 	}
 	if err != nil {
 		return fmt.Errorf("read its copy back: %w", err)

@@ -5,10 +5,14 @@ import (
 	"errors"
 	"io"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
 
+	"github.com/pontoon-registry/pontoon/blobs"
 	"github.com/pontoon-registry/pontoon/blobs/blobstest"
+	"github.com/pontoon-registry/pontoon/meta"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
 // failReads makes all layers unreadable, and returns the number of layers that are written afterwards.
@@ -24,7 +28,7 @@ func (s *testStore) failReads() *atomic.Int64 {
 	return &writes
 }
 
-func TestAnUnreadableCopyInTheReplicaIsReplacedOnce(t *testing.T) {
+func TestAnUnreadableCopyInTheReplicaIsRarelyReplaced(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *testCluster) {
 		c.lead()
 		c.expectComplete(untilCopied)
@@ -35,6 +39,10 @@ func TestAnUnreadableCopyInTheReplicaIsReplacedOnce(t *testing.T) {
 			t.Errorf("the layer was written %d times, want 1", writes.Load())
 		}
 		c.expectProblem(l.Digest)
+		time.Sleep(15 * time.Minute)
+		if writes.Load() != 2 {
+			t.Errorf("the layer was written %d times in 15 minutes, want 2", writes.Load())
+		}
 		c.replica.blobs.Set()
 		c.expectComplete(time.Minute)
 	})
@@ -53,5 +61,39 @@ func TestAnUnreadableCopyInARegionIsReplacedOnce(t *testing.T) {
 		c.regions["ap"].blobs.Set()
 		time.Sleep(time.Minute)
 		c.expectIn("ap", l)
+	})
+}
+
+// badSector is a store with one unreadable key.
+type badSector struct {
+	blobs.Store
+	key *atomic.Pointer[string]
+}
+
+func (s badSector) Open(ctx context.Context, key string, offset, length int64) (io.ReadCloser, error) {
+	if bad := s.key.Load(); bad != nil && *bad == key {
+		return nil, syscall.EIO
+	}
+	return s.Store.Open(ctx, key, offset, length)
+}
+
+func TestAnUnreadableKeyLeavesTheQueueAfterARepairingPush(t *testing.T) {
+	withCluster(t, func(_ *testing.T, c *testCluster) {
+		var bad atomic.Pointer[string]
+		c.primary.adapt = func(s *Store) { s.Blobs = badSector{s.Blobs, &bad} }
+		c.leadIdle(meta.SealVersion, time.Hour)
+		c.stop()
+		l := c.push(10)
+		bad.Store(&l.Key)
+		c.lead()
+		time.Sleep(time.Minute)
+		c.expectProblem(l.Digest)
+
+		note := &metav1.NoteScrub{Findings: []*metav1.ScrubFinding{{
+			Digest: l.packed(), Store: primaryName, Key: l.Key, Fault: metav1.ScrubFault_SCRUB_FAULT_ERROR, Unreadable: true,
+		}}}
+		c.do(&metav1.Command{Kind: &metav1.Command_NoteScrub{NoteScrub: note}})
+		c.pushLayer(l)
+		c.expectComplete(time.Minute)
 	})
 }

@@ -19,7 +19,7 @@
 //   - REPLICA-3: an unusually large share of the layers is deleted only after an operator has approved it.
 //   - REPLICA-4: nothing is copied or deleted unless the marker was recently seen to name this cluster, and the replica
 //     was seen not to be a primary store. A restored or recovered cluster takes the marker only at an operator's request, and
-//     only if it owns the primary store.
+//     only if it owns the primary store. While the marker is unavailable, only the running copies of layers continue.
 //   - REPLICA-5: no push waits for the replica.
 //   - REPLICA-6: if the replica has a default retention, the leader extends the locks of the live layers and of the newest
 //     backup before they end. A locked object is deleted after its lock has ended ([Versions]).

@@ -379,7 +379,12 @@ func (l testLayer) packed() []byte {
 // push stores a new layer of about the given size.
 func (c *testCluster) push(size int) testLayer {
 	c.t.Helper()
-	l, id := newLayer(size), job.NewID()
+	return c.pushLayer(newLayer(size))
+}
+
+func (c *testCluster) pushLayer(l testLayer) testLayer {
+	c.t.Helper()
+	id := job.NewID()
 	l.Key = c.system().GetEpoch() + "/" + id + "/a"
 	c.write(c.primary.Store, l.Key, l.content)
 	revision := c.must(`open_upload {repository: "a" id: %q algorithm: 1 store: %q}`, id, primaryName)

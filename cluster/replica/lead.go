@@ -161,12 +161,22 @@ func (r *Replica) runTerm(ctx context.Context) error {
 	defer cancel()
 	steps.Go(func() { t.repeat(ctx, "read the queue of layers", retryDelay, copier.dispatch) })
 	steps.Go(func() { t.repeat(ctx, "record the replica's layers", retryDelay, copier.record) })
+	return t.publish(ctx, marker, version, copier)
+}
+
+// startFencedSteps starts the steps that write backups or delete objects. stop waits for their end, and may be called repeatedly.
+func (t *term) startFencedSteps(ctx context.Context) (stop func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	var steps sync.WaitGroup
 	steps.Go(func() { t.repeat(ctx, "copy the log to the replica", retryDelay, t.copyLog) })
 	steps.Go(func() { t.repeat(ctx, "copy backups to the replica", slowRetryDelay, t.copySnapshots) })
 	steps.Go(func() { t.repeat(ctx, "compare and clean up the replica", slowRetryDelay, (&maintenance{term: t}).run) })
 	steps.Go(func() { t.repeat(ctx, "maintain versions and locks", slowRetryDelay, (&protector{term: t}).run) })
 	steps.Go(func() { t.repeat(ctx, "delete old markers", slowRetryDelay, t.deleteOldMarkers) })
-	return t.publish(ctx, marker, version)
+	return func() {
+		cancel()
+		steps.Wait()
+	}
 }
 
 // errBackOff delays the next call of a step that has reported its error itself.

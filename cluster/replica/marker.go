@@ -117,6 +117,11 @@ func ReadMarker(ctx context.Context, objects blobs.Objects) (m Marker, version s
 // Write replaces the given version of the marker, or creates the marker if version is empty. It returns the new version.
 func (m Marker) Write(ctx context.Context, objects blobs.Objects, version string) (string, error) {
 	m.Owner.Turn = rand.Text() // no version may recur
+	return m.put(ctx, objects, version)
+}
+
+// put is Write for a marker that already has a new Owner.Turn.
+func (m Marker) put(ctx context.Context, objects blobs.Objects, version string) (string, error) {
 	body, err := json.Marshal(m)
 	switch {
 	case err != nil:

@@ -2,6 +2,7 @@ package replica
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"maps"
 	"slices"
@@ -13,9 +14,14 @@ import (
 	"github.com/pontoon-registry/pontoon/meta/health"
 )
 
-// publish writes the marker whenever the progress has changed, and as a heartbeat. It outlasts a short outage of the replica,
-// so that the copies of large layers are not canceled. It returns any other error.
-func (t *term) publish(ctx context.Context, last Marker, version string) error {
+var errMarkerChanged = errors.New("the replica's ownership marker was changed by another node or cluster, or the replica was rolled back")
+
+// publish writes the marker whenever the progress has changed, and as a heartbeat. It runs the fenced steps while the marker is confirmed
+// (REPLICA-4). It outlasts a short outage of the replica, and a longer one until the running copies end, because they may be saturating
+// the link. The store's timeouts end a copy that makes no progress. It returns any other error.
+func (t *term) publish(ctx context.Context, last Marker, version string, copier *layerCopier) error {
+	stopSteps := t.startFencedSteps(ctx)
+	defer func() { stopSteps() }()
 	p := publisher{term: t, last: last, version: version, changed: time.Now(), confirmed: time.Now(), checked: time.Now()}
 	for delay := time.Duration(0); pace.Wait(ctx, max(delay, pollInterval)); {
 		next, err := t.nextMarker(ctx, p.last, time.Since(p.changed))
@@ -29,10 +35,18 @@ func (t *term) publish(ctx context.Context, last Marker, version string) error {
 		switch {
 		case err == nil:
 			delay = 0
+			if copier.paused.Swap(false) {
+				stopSteps = t.startFencedSteps(ctx)
+			}
 			t.reportLead(ctx, nil, time.Now().Add(pollInterval))
 		case outage && time.Since(p.confirmed) < 2*heartbeatInterval:
 			delay = 2 * time.Second
 			health.Done(ctx, err, time.Now().Add(delay))
+		case outage && len(copier.slots) > 0:
+			copier.paused.Store(true)
+			stopSteps()
+			delay = 2 * time.Second
+			t.reportLead(ctx, err, time.Now().Add(delay))
 		default:
 			return err
 		}
@@ -46,6 +60,8 @@ type publisher struct {
 	// last is the marker in the replica, and version is its version.
 	last    Marker
 	version string
+	// pending is the marker of a failed write, which the replica may have stored, or may still store.
+	pending *Marker
 	// changed is when the progress last changed, confirmed is when the marker was last written or found unchanged, and checked is
 	// when the replica was last found not to be a primary store.
 	changed, confirmed, checked time.Time
@@ -62,7 +78,7 @@ func (p *publisher) update(ctx context.Context, next Marker) error {
 	}
 	// Older nodes need each tick in the marker to report the replica as current. Idle is 0 while they may run.
 	writeIsDue := changed || (differs && p.last.Idle == 0) || time.Since(p.last.Written).Abs() >= heartbeatInterval+p.last.Idle
-	writeIsDue = writeIsDue || !p.writable
+	writeIsDue = writeIsDue || !p.writable || p.pending != nil
 	suspect := p.markerSuspect.Swap(false)
 	if !writeIsDue && !suspect && time.Since(p.confirmed) < heartbeatInterval {
 		return nil
@@ -73,7 +89,11 @@ func (p *publisher) update(ctx context.Context, next Marker) error {
 		}
 		p.checked = time.Now()
 	}
+	if p.pending != nil {
+		return p.finishWrite(ctx)
+	}
 	if writeIsDue {
+		next.Written, next.Owner.Turn = time.Now(), rand.Text()
 		return p.write(ctx, next)
 	}
 	_, version, err := ReadMarker(ctx, p.cfg.Replica.Objects)
@@ -81,7 +101,7 @@ func (p *publisher) update(ctx context.Context, next Marker) error {
 		return err
 	}
 	if version != p.version {
-		return errors.New("the replica's ownership marker was changed by another node or cluster, or the replica was rolled back")
+		return errMarkerChanged
 	}
 	p.confirmed = time.Now()
 	return nil
@@ -96,18 +116,43 @@ func (p *publisher) differsOnlyByTicks(next Marker) bool {
 	return next.sameProgress(p.last) && p.onlyTicksAfter(p.last.Complete)
 }
 
-func (p *publisher) write(ctx context.Context, next Marker) error {
-	next.Written = time.Now()
-	version, err := next.Write(ctx, p.cfg.Replica.Objects, p.version)
-	if err != nil {
+// finishWrite accepts the pending marker if the replica has it, and otherwise writes it again.
+func (p *publisher) finishWrite(ctx context.Context) error {
+	began := time.Now()
+	found, version, err := ReadMarker(ctx, p.cfg.Replica.Objects)
+	switch {
+	case err != nil:
 		return err
+	case version == p.version:
+		err = p.write(ctx, *p.pending)
+		if errors.Is(err, blobs.ErrChanged) { // The first attempt may have arrived since the read.
+			return errors.Join(err, blobs.ErrUnavailable)
+		}
+		return err
+	case found.Owner.Turn == p.pending.Owner.Turn:
+		p.recordWrite(*p.pending, version, began)
+		return nil
 	}
-	p.last, p.version, p.confirmed, p.writable = next, version, next.Written, true
+	return errMarkerChanged
+}
+
+func (p *publisher) write(ctx context.Context, next Marker) error {
+	began := time.Now()
+	p.pending = &next
+	version, err := next.put(ctx, p.cfg.Replica.Objects, p.version)
+	if err == nil {
+		p.recordWrite(next, version, began)
+	}
+	return err
+}
+
+func (p *publisher) recordWrite(next Marker, version string, confirmed time.Time) {
+	p.last, p.version, p.confirmed, p.writable = next, version, confirmed, true
+	p.pending = nil
 	p.recordMarker(next, nil)
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.complete = next.Complete
-	return nil
 }
 
 // idleTime returns Marker.Idle for a cluster whose progress has been unchanged for the given time. The interval between

@@ -1,8 +1,15 @@
 package replica
 
 import (
+	"context"
+	"io"
+	"slices"
+	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/pontoon-registry/pontoon/blobs"
+	"github.com/pontoon-registry/pontoon/cluster/pace"
 )
 
 // leadIdle starts a leader at the given version, and leaves the cluster idle until its heartbeat has slowed down.
@@ -98,5 +105,86 @@ func TestADrillDoesNotTakeTheReplicaOfAnIdleCluster(t *testing.T) {
 			t.Error("a command took the replica of an idle cluster")
 		}
 		drill.expectProblem("claim-replica")
+	})
+}
+
+// slowMarker stores writes, but lets their responses time out while late is set.
+type slowMarker struct {
+	blobs.Objects
+	late atomic.Bool
+}
+
+func (s *slowMarker) PutIfMatch(ctx context.Context, name string, body []byte, version string) (string, error) {
+	version, err := s.Objects.PutIfMatch(ctx, name, body, version)
+	if err == nil && s.late.Load() {
+		<-ctx.Done()
+		return "", ctx.Err()
+	}
+	return version, err
+}
+
+// startSlowCopy pushes a layer whose copy takes five minutes. It returns the number of canceled attempts.
+func (c *testCluster) startSlowCopy() *atomic.Int64 {
+	var canceled atomic.Int64
+	c.lead()
+	c.expectComplete(untilCopied)
+	c.replica.set(func() {
+		c.replica.beforePut = func(ctx context.Context, _ string, content io.Reader) (io.Reader, error) {
+			if !pace.Sleep(ctx, 5*time.Minute) {
+				canceled.Add(1)
+			}
+			return content, ctx.Err()
+		}
+	})
+	c.push(10)
+	time.Sleep(untilCopied)
+	c.replica.acceptPuts()
+	return &canceled
+}
+
+func TestALateResponseToAMarkerWriteDoesNotCancelCopies(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *testCluster) {
+		marker := &slowMarker{Objects: c.replica}
+		c.replica.adapt = func(s *Store) { s.Objects = marker }
+		canceled := c.startSlowCopy()
+		marker.late.Store(true)
+		time.Sleep(2 * time.Minute)
+		if canceled.Load() != 0 {
+			t.Fatal("the copy was canceled")
+		}
+		_, err := TakeMarker(t.Context(), c.replica, "standby", false)
+		check(t, err)
+		time.Sleep(takeoverAfter)
+		if canceled.Load() != 1 {
+			t.Error("the copy continues after a failover")
+		}
+	})
+}
+
+// REPLICA-4
+func TestOnlyRunningCopiesContinueWhileTheMarkerIsUnavailable(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *testCluster) {
+		backups := func() (names []string) {
+			for o := range c.replica.Archive().List(t.Context(), "", "") {
+				names = append(names, o.Key)
+			}
+			return names
+		}
+		canceled := c.startSlowCopy()
+		c.replica.set(func() { c.replica.markerErr = blobs.ErrUnavailable })
+		time.Sleep(2*heartbeatInterval + callTimeout)
+		before, later := backups(), c.push(10)
+		time.Sleep(2 * time.Minute)
+		c.expectCopies(false, later)
+		if !slices.Equal(before, backups()) {
+			t.Error("the backups in the replica have changed")
+		}
+		c.replica.set(func() { c.replica.markerErr = nil })
+		time.Sleep(untilCopied)
+		c.expectCopies(true, later)
+		c.expectComplete(3 * time.Minute)
+		if canceled.Load() != 0 {
+			t.Error("the running copy was canceled")
+		}
 	})
 }
