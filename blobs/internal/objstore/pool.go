@@ -1,6 +1,7 @@
 package objstore
 
 import (
+	"container/list"
 	"context"
 	"fmt"
 	"slices"
@@ -52,9 +53,11 @@ type Pool struct {
 	spare    [][]byte
 	accounts []*account
 	queue    []*waiter
-	// reserved and lent count the slabs of reserve and Lend. unreserved is closed and replaced when reserved decreases.
+	// reserved and lent count the slabs of reserve and Lend. unreserved is closed and replaced when a waiting reservation may fit.
 	reserved, lent int
 	unreserved     chan struct{}
+	// reserving identifies the waiting calls of reserve, in order of arrival.
+	reserving list.List
 }
 
 // account tracks the slabs that one upload holds. The pool's mutex guards its fields.
@@ -79,11 +82,21 @@ func NewPool(slabs int) *Pool {
 	return &Pool{total: slabs, free: slabs, unreserved: make(chan struct{})}
 }
 
-// reserve waits until the parts of other copies leave room for n slabs. The timeouts of those copies limit the wait.
+// reserve waits until the parts of other copies leave room for n slabs, in order of arrival. The timeouts of those copies limit the wait.
 func (p *Pool) reserve(ctx context.Context, n int) error {
+	p.mu.Lock()
+	turn := p.reserving.PushBack(nil)
+	p.mu.Unlock()
+	defer func() {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		p.reserving.Remove(turn)
+		p.wakeReservations()
+	}()
 	for {
 		p.mu.Lock()
-		if p.reserved == 0 || p.reserved+p.lent+n <= p.total {
+		fits := p.reserved == 0 || p.reserved+p.lent+n <= p.total
+		if fits && p.reserving.Front() == turn {
 			p.reserved += n
 			p.mu.Unlock()
 			return nil
@@ -108,6 +121,11 @@ func (p *Pool) unreserve(n int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.reserved -= n
+	p.wakeReservations()
+}
+
+// wakeReservations makes the waiting calls of reserve check again. The caller must hold mu.
+func (p *Pool) wakeReservations() {
 	close(p.unreserved)
 	p.unreserved = make(chan struct{})
 }

@@ -105,3 +105,23 @@ func TestCopiesSendEachByteOnceOverASlowLink(t *testing.T) {
 		}
 	})
 }
+
+func TestReservationsAreServedInOrderOfArrival(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p, served := NewPool(4), make(chan int, 3)
+		for _, n := range []int{2, 4, 1} {
+			go func() {
+				if p.reserve(t.Context(), n) == nil {
+					served <- n
+				}
+			}()
+			synctest.Wait()
+		}
+		for _, want := range []int{2, 4, 1} {
+			if got := <-served; got != want {
+				t.Fatalf("reserved %d slabs, want %d", got, want)
+			}
+			p.unreserve(want)
+		}
+	})
+}
