@@ -6,10 +6,13 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"strings"
 	"sync/atomic"
+	"syscall"
 	"testing"
+	"testing/iotest"
 	"time"
 
 	"github.com/pontoon-registry/pontoon/blobs"
@@ -289,4 +292,50 @@ func TestAPushReplacesAnUnreadableBlob(t *testing.T) {
 	r.pushBlob("new", data)
 	r.want(r.do("HEAD", path, nil), 200)
 	r.want(r.do("GET", path, nil), 200)
+}
+
+// badSectorStore fails in the middle of every read.
+type badSectorStore struct {
+	blobs.Store
+	sendfile bool
+}
+
+func (s badSectorStore) Open(_ context.Context, _ string, _, length int64) (io.ReadCloser, error) {
+	in := io.NopCloser(io.MultiReader(bytes.NewReader(make([]byte, length/2)), iotest.ErrReader(syscall.EIO)))
+	if s.sendfile {
+		return sendfileStream{in}, nil
+	}
+	return in, nil
+}
+
+// sendfileStream reports read errors as a TCP connection does.
+type sendfileStream struct{ io.ReadCloser }
+
+func (s sendfileStream) SendFile(w io.Writer, n int64) (int64, error) {
+	sent, err := io.CopyN(w, s.ReadCloser, n)
+	if err != nil {
+		err = &net.OpError{Op: "readfrom", Err: err}
+	}
+	return sent, err
+}
+
+func TestAReadErrorInTheMiddleOfAPullIsRecorded(t *testing.T) {
+	for _, sendfile := range []bool{false, true} {
+		r := newRig(t, func(c *Config) { c.Owned = func(context.Context) error { return nil } })
+		path := "/v2/app/blobs/" + r.pushBlob("app", content("x", 2<<20))
+		r.store.Store = badSectorStore{r.store.Store, sendfile}
+		req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, r.url+path, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		res, err := r.client.Do(req)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if _, err := io.Copy(io.Discard, res.Body); err == nil {
+			t.Error("the response is complete")
+		}
+		_ = res.Body.Close()
+		r.want(r.do("HEAD", path, nil), 404)
+	}
 }

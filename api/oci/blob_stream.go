@@ -243,7 +243,13 @@ func (b storedBlob) endResponse(ctl *http.ResponseController, sent int64, err er
 func (b storedBlob) sendNext(ctl *http.ResponseController, in io.Reader, p []byte) (int64, error) {
 	if b.r.TLS == nil {
 		_ = ctl.SetWriteDeadline(time.Now().Add(b.IdleTimeout))
-		if sent, err := blobs.SendFile(b.w, in, int64(len(p))); sent > 0 || err != nil {
+		sent, err := blobs.SendFile(b.w, in, int64(len(p)))
+		if err != nil { // sendfile reports a bad sector as an error of the connection
+			if _, readErr := in.Read(p); blobs.IsUnreadable(readErr) && !errors.Is(readErr, io.EOF) {
+				err = fmt.Errorf("%w: %w", errStoreRead, readErr)
+			}
+		}
+		if sent > 0 || err != nil {
 			return sent, err
 		}
 	}
@@ -267,10 +273,10 @@ func (b storedBlob) sendLast(ctl *http.ResponseController, in io.Reader, p []byt
 func (b storedBlob) sendRead(ctl *http.ResponseController, p []byte, readErr error) (int64, error) {
 	_ = ctl.SetWriteDeadline(time.Now().Add(b.IdleTimeout)) // the read may have been slow
 	sent, err := b.w.Write(p)
-	if err != nil {
+	if err != nil || readErr == nil {
 		return int64(sent), err
 	}
-	return int64(sent), readErr
+	return int64(sent), fmt.Errorf("%w: %w", errStoreRead, readErr)
 }
 
 // checksumError reads past the end of in and returns the store's checksum error, if any.
@@ -282,9 +288,12 @@ func checksumError(in io.Reader) error {
 	return nil
 }
 
+// errStoreRead distinguishes the errors of the store from those of the client's connection.
+var errStoreRead = errors.New("the stream from the store failed")
+
 // classifyStreamError attributes an interrupted stream to the store or to the client.
 func (b storedBlob) classifyStreamError(err error) error {
-	if errors.Is(err, blobs.ErrUnavailable) || errors.Is(err, blobs.ErrCorrupt) ||
+	if errors.Is(err, errStoreRead) || errors.Is(err, blobs.ErrUnavailable) || errors.Is(err, blobs.ErrCorrupt) ||
 		errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, io.EOF) {
 		if b.r.Context().Err() == nil {
 			return fmt.Errorf("read blob: %w", err)
