@@ -44,7 +44,7 @@ func (s *store) probe(context.Context) error {
 }
 
 func (s *store) Open(ctx context.Context, key string, offset, length int64) (io.ReadCloser, error) {
-	if value, found := s.unreadable.Load(key); found {
+	if value, found := s.unreadable.Load(key); found && !s.down.Load() {
 		if err, ok := value.(error); ok {
 			return nil, err
 		}
