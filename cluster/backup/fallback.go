@@ -31,3 +31,13 @@ func firstIntact[From, Result any](ctx context.Context, original From, copies []
 	}
 	return result, err
 }
+
+// OwnPart returns the index up to which a replay that has reached through is covered by the original archive of a Fallback.
+// The later entries are only in its copies.
+func (s *Snapshot) OwnPart(ctx context.Context, through uint64) (uint64, error) {
+	if s.log == nil || len(s.copies) == 0 {
+		return through, nil
+	}
+	last, err := s.log.lastSegment(ctx, through)
+	return min(through, max(last.Last, s.Manifest().Index)), err
+}

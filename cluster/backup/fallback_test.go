@@ -31,3 +31,16 @@ func TestEachFileIsReadFromAnIntactCopy(t *testing.T) {
 		}
 	})
 }
+
+func TestAMissingManifestIsReadFromACopy(t *testing.T) {
+	withCopier(t, func(t *testing.T, c *copyFixture) {
+		c.archiveWrite(1)
+		c.expectCurrent()
+		c.check(c.store.Delete(t.Context(), c.at.Snapshot+manifestName))
+		s, err := OpenBucket(t.Context(), Fallback{c.store, []blobs.Archive{c.second}}, Selector{Name: c.at.Snapshot})
+		if err != nil {
+			t.Fatal(err)
+		}
+		c.check(s.Verify(t.Context(), nil))
+	})
+}

@@ -28,7 +28,7 @@ type Selector struct {
 // Stored describes a snapshot in an archive from the listing alone, without reading its manifest.
 type Stored struct {
 	Place
-	// Complete is true if the snapshot has a manifest.
+	// Complete is true if the snapshot has a manifest, in any copy of a Fallback.
 	Complete bool
 	// Size and Objects are the total size and the number of its objects.
 	Size    int64
@@ -59,6 +59,12 @@ func List(ctx context.Context, archive blobs.Archive, clusterID string) ([]Store
 				all = addStored(all, p, o)
 			}
 		}
+	}
+	for i, s := range all {
+		all[i].Complete = s.Complete || slices.ContainsFunc(copiesOf(archive), func(other blobs.Archive) bool {
+			_, err := other.Get(ctx, s.Folder+manifestName)
+			return err == nil
+		})
 	}
 	return all, nil
 }

@@ -130,3 +130,22 @@ func TestARestoreUsesTheReplicasCopyOfADamagedBackup(t *testing.T) {
 	restored.StartFirst()
 	images.ExpectAll(t, n.Name, harness.NewClient(n.URL()))
 }
+
+func TestARestoreChecksTheLayersOfAStoreThatIsOlderThanTheReplica(t *testing.T) {
+	t.Parallel()
+	primary, images, older := harness.NewDirectory(t), peerregistry.Images{}, t.TempDir()
+	section := harness.ReplicaYAML(harness.NewDirectory(t))
+	d, n := singleNode(t, primary, section)
+	pushLayer(t, n, images, "v1", 1000)
+	n.MustCLI("storage", "status", "--wait", "50s")
+	n.Proc.Kill()
+	harness.Must(t, os.CopyFS(older, os.DirFS(primary.Root)))
+	d.StartFirst()
+	pushLayer(t, n, images, "v2", 2000)
+	n.MustCLI("storage", "status", "--wait", "50s")
+	n.Proc.Kill()
+
+	n = d.Sibling("staging", section).Nodes[0]
+	n.EditConfig(primary.Root, older)
+	expectOutput(t, n, true, "backup restore latest", "team/app: it is missing")
+}

@@ -188,3 +188,19 @@ func (a *app) finishRestoreFromReplica(
 	}
 	return restored.notCopied.Record(into)
 }
+
+// checkLayersIfNeeded marks the missing layers as lost if that was requested, or if the store may be older than the restored state.
+func (a *app) checkLayersIfNeeded(
+	ctx context.Context, from *openedSnapshot, into *cluster.Restoration, store *server.OfflineStore, r *restoredSnapshot, requested bool,
+) error {
+	own, err := from.OwnPart(ctx, r.Index)
+	if err != nil || (own == r.Index && !requested) {
+		return err
+	}
+	if own < r.Index {
+		r.checkReason = "it may be older than the replica"
+		_, _ = fmt.Fprintf(a.err, "warning: the entries after %d were only in the replica. If the store is an older copy, as for staging, "+
+			"empty the data directory and restore again with --to %[1]d\n", own)
+	}
+	return a.markMissingLayers(ctx, into, store, r)
+}

@@ -168,8 +168,8 @@ func (a *app) restoreSnapshot(ctx context.Context, opts snapshotRestoreOptions) 
 		err = a.finishRestoreFromReplica(ctx, into, store, result, opts.acceptMissing)
 	case regional:
 		err = a.restoreFromRegions(ctx, c.Config, into, store, result, opts.acceptMissing)
-	case opts.acceptMissing:
-		err = a.markMissingLayers(ctx, into, store, result)
+	default:
+		err = a.checkLayersIfNeeded(ctx, from, into, store, result, opts.acceptMissing)
 	}
 	if err != nil {
 		return err

@@ -62,8 +62,11 @@ func (a *app) replayLocation(ctx context.Context, c *config.Config, r *cluster.R
 	if err != nil {
 		return notReplayed(err)
 	}
-	defer func() { _ = stored.Close() }() // nothing was written
-	err = a.replayArchive(ctx, a.warnOfPlain(keys).Archive(stored.Archive), r)
+	source := &snapshotSource{archive: stored.Archive, close: stored.Close}
+	defer func() { _ = source.close() }() // nothing was written
+	source.addCopies(ctx, c)
+	source.decryptWith(a.warnOfPlain(keys))
+	err = a.replayArchive(ctx, source.archive, r)
 	if errors.Is(err, backup.ErrNoSnapshot) && !c.Backup.Enabled {
 		return nil
 	}
@@ -105,8 +108,16 @@ func (a *app) replayArchive(ctx context.Context, archive blobs.Archive, r *clust
 			return errors.New("it is from a separate recovery of this cluster")
 		}
 		line := a.startProgress()
-		defer line.end()
-		_, err = backup.Load(ctx, snapshot, store, target, loadProgress(line, ""))
+		loaded, err := backup.Load(ctx, snapshot, store, target, loadProgress(line, ""))
+		line.end()
+		if err != nil {
+			return err
+		}
+		end, err := snapshot.OwnPart(ctx, loaded.Index)
+		if err == nil && end < loaded.Index {
+			_, _ = fmt.Fprintf(a.err, "warning: the entries after %d were only in another store, so this store may lack their layers. "+
+				"After the recovery, run `pontoon storage scrub --wait`\n", end)
+		}
 		return err
 	}
 	segments, err := a.sharedSegments(ctx, backup.OpenLog(archive, id, own.Incarnation), r.Standing)
