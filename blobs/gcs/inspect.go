@@ -69,10 +69,10 @@ func (s *Store) Inspect(ctx context.Context, uploads time.Duration) (found []s3.
 	case errors.Is(err, blobs.ErrUnavailable) || ctx.Err() != nil:
 		return nil, fmt.Errorf("inspect bucket %s: %w", s.config.Bucket, errors.Join(err, ctx.Err()))
 	case Denied(err):
-		return []s3.Finding{{Name: "unread", Text: "the bucket's settings could not be read: " + Refusal(err) +
+		return []s3.Finding{{Name: "unread", RulesUnread: true, Text: "the bucket's settings could not be read: " + Refusal(err) +
 			", or check manually that the bucket has no versioning, retention policy or lifecycle rule that deletes objects"}}, nil
 	case err != nil:
-		return []s3.Finding{{Name: "unread", Text: fmt.Sprintf("the bucket's settings could not be read: %v", err)}}, nil
+		return []s3.Finding{{Name: "unread", RulesUnread: true, Text: fmt.Sprintf("the bucket's settings could not be read: %v", err)}}, nil
 	}
 	update := "`gcloud storage buckets update gs://" + s.config.Bucket
 	versionsExpire := slices.ContainsFunc(b.Lifecycle.Rule, func(r lifecycleRule) bool { return r.expiresVersions(s.config.prefix()) })

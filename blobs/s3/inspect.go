@@ -24,6 +24,8 @@ type Finding struct {
 	Grave bool
 	// Text describes the problem and how to fix it.
 	Text string
+	// RulesUnread is true if the problem is that the lifecycle rules could not be read.
+	RulesUnread bool
 }
 
 // Inspect reads the bucket's settings and returns the problems that it finds. uploads is how long an upload may be idle
@@ -42,25 +44,22 @@ func (s *Store) Inspect(ctx context.Context, uploads time.Duration) ([]Finding, 
 		{"lifecycle rules", "s3:GetLifecycleConfiguration", in.checkLifecycle},
 	} {
 		found, err := check.inspect(ctx)
+		unread := Finding{Name: "unread", RulesUnread: check.setting == "lifecycle rules"}
 		switch {
 		case err == nil || isSettingAbsent(err):
 			all = append(all, found...)
+			continue
 		case errors.Is(err, blobs.ErrUnavailable) || ctx.Err() != nil:
 			return nil, fmt.Errorf("inspect bucket %s: %s: %w", s.config.Bucket, check.setting, err)
-		case hasStatus(err, http.StatusForbidden) && s.replica.Load():
-			all = append(all, Finding{
-				Name: "unread",
-				Text: fmt.Sprintf("the bucket's %s could not be read (access denied): allow %s", check.setting, check.action),
-			})
 		case hasStatus(err, http.StatusForbidden):
-			all = append(all, Finding{
-				Name: "unread",
-				Text: fmt.Sprintf("the bucket's %s could not be read (access denied): allow %s, or check manually that "+
-					"the bucket is not versioned and does not expire objects or uploads", check.setting, check.action),
-			})
+			unread.Text = fmt.Sprintf("the bucket's %s could not be read (access denied): allow %s", check.setting, check.action)
+			if !s.replica.Load() {
+				unread.Text += ", or check manually that the bucket is not versioned and does not expire objects or uploads"
+			}
 		default:
-			all = append(all, Finding{Name: "unread", Text: fmt.Sprintf("the bucket's %s could not be read: %v", check.setting, err)})
+			unread.Text = fmt.Sprintf("the bucket's %s could not be read: %v", check.setting, err)
 		}
+		all = append(all, unread)
 	}
 	return slices.DeleteFunc(all, func(f Finding) bool {
 		return (f.Name == "versioning" && (in.versionsExpire || s.replica.Load())) || (f.Name == "objectlock" && s.replica.Load())

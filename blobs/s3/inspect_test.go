@@ -162,7 +162,7 @@ func TestInspectHandlesUnsupportedAndUnreadableSettings(t *testing.T) {
 		t.Fatalf("denied: got %+v, %v", all, err)
 	}
 	for i, action := range []string{"s3:GetBucketVersioning", "s3:GetBucketObjectLockConfiguration", "s3:GetLifecycleConfiguration"} {
-		if all[i].Name != "unread" || all[i].Grave || !strings.Contains(all[i].Text, "access denied): allow "+action) {
+		if all[i].Name != "unread" || all[i].Grave || all[i].RulesUnread != (i == 2) || !strings.Contains(all[i].Text, "access denied): allow "+action) {
 			t.Errorf("denied: got %+v", all[i])
 		}
 	}

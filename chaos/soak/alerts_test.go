@@ -252,9 +252,10 @@ func (w *monitored) causeNodeFailures() {
 }
 
 // untriggeredAlerts lists the alerts that this test does not trigger, because they need an imported store, another cluster
-// secret, a restore, a scanner, a replica, a standby, regional stores, a pass of the scrub or anomaly detection.
+// secret, a restore, a scanner, a replica, a standby, regional stores, a pass of the scrub, anomaly detection or lifecycle rules,
+// which versitygw does not implement.
 var untriggeredAlerts = map[string]bool{
-	"PontoonLayersDamaged": true, "PontoonScrubOverdue": true,
+	"PontoonLayersDamaged": true, "PontoonScrubOverdue": true, "PontoonBucketLosesData": true,
 	"PontoonOldStoreUnreadable": true, "PontoonOldStoreStuck": true, "PontoonAdoptedLayersLost": true,
 	"PontoonUnusualPulls": true, "PontoonPullsNotChecked": true,
 	"PontoonRemoteLocked": true, "PontoonPausedSinceRestore": true,

@@ -186,6 +186,9 @@ func (t *Trail) clock() (now time.Duration) {
 	return now
 }
 
+// sendTask is the prefix of the tasks that send records to a receiver.
+const sendTask = "send to "
+
 // Run writes the audit log until ctx is done. It then writes, seals and ships the remaining records, so the ledger must
 // stay open until Run returns. Call it only once.
 func (t *Trail) Run(ctx context.Context) error {
@@ -233,7 +236,7 @@ func (t *Trail) Run(ctx context.Context) error {
 		}
 	})
 	for _, s := range t.senders {
-		every(syncInterval, "send to "+s.name, s.send)
+		every(syncInterval, sendTask+s.name, s.send)
 	}
 	tasks.Wait()
 
@@ -246,7 +249,7 @@ func (t *Trail) Run(ctx context.Context) error {
 	t.recordCheckpoint(context.WithoutCancel(ctx), actionStop, "the node stops")
 	t.report("rotate", t.syncAndSeal(0))
 	for _, s := range t.senders {
-		tasks.Go(func() { last("send to "+s.name, s.send); s.close() })
+		tasks.Go(func() { last(sendTask+s.name, s.send); s.close() })
 	}
 	last("ship to the backups", t.shipper.shipAndReplicate)
 	tasks.Wait()
@@ -300,6 +303,9 @@ func (t *Trail) allProblems(prefix string) (all []error) {
 	defer t.mu.Unlock()
 	for _, task := range slices.Sorted(maps.Keys(t.problems)) {
 		if err := t.problems[task]; err != nil && strings.HasPrefix(task, prefix) {
+			if strings.HasPrefix(task, sendTask) {
+				err = health.Identify(err, "audit-receiver", "audit")
+			}
 			all = append(all, fmt.Errorf("the audit log cannot %s: %w", task, err))
 		}
 	}

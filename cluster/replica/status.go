@@ -68,41 +68,40 @@ func (r *Replica) LastStatus(ctx context.Context) Status { return r.status(ctx, 
 
 // Check is a health check. It fails if LastStatus has problems, a deletion is held, or the replica is far behind.
 func (r *Replica) Check(ctx context.Context) error {
-	problems := r.problems(ctx)
-	if len(problems) == 0 {
+	err := errors.Join(r.problems(ctx)...)
+	if err == nil {
 		return nil
 	}
-	return errors.New(strings.Join(problems, "; "))
+	return errors.New(strings.ReplaceAll(err.Error(), "\n", "; "))
 }
 
 // jobProblem returns the problems of Check as joined errors. Waiting for an upgrade or the end of a pause is not a problem.
 func (r *Replica) jobProblem(ctx context.Context) error {
-	var all []error
-	marker, _ := r.lastMarker() // The error is among the problems.
-	if r.isStartable(ctx) {
-		for _, problem := range r.problems(ctx) {
-			if !slices.Contains(marker.Problems, problem) { // The leader's job reports these.
-				all = append(all, errors.New(problem))
-			}
-		}
+	if !r.isStartable(ctx) {
+		return nil
 	}
-	return errors.Join(all...)
+	marker, _ := r.lastMarker() // The error is among the problems.
+	isReportedByLeader := func(problem error) bool { return slices.Contains(marker.Problems, problem.Error()) }
+	return errors.Join(slices.DeleteFunc(r.problems(ctx), isReportedByLeader)...)
 }
 
 func (r *Replica) isStartable(ctx context.Context) bool {
 	return r.view(ctx, meta.Read{Local: true}, checkStartable) == nil
 }
 
-func (r *Replica) problems(ctx context.Context) []string {
+func (r *Replica) problems(ctx context.Context) (all []error) {
 	s := r.status(ctx, 1)
+	for _, problem := range s.Problems {
+		all = append(all, errors.New(problem))
+	}
 	if s.Held.Layers > 0 {
-		s.Problems = append(s.Problems, fmt.Sprintf("the deletion of %d layers waits for approval: see `pontoon storage status`",
-			s.Held.Layers))
+		err := fmt.Errorf("the deletion of %d layers waits for approval: see `pontoon storage status`", s.Held.Layers)
+		all = append(all, health.Identify(err, "deletion-held", ""))
 	}
 	if lag := time.Since(s.Complete.Time); s.Complete.Index > 0 && lag > maxLag {
-		s.Problems = append(s.Problems, fmt.Sprintf("the replica is %v behind: see `pontoon storage status`", lag.Round(time.Minute)))
+		all = append(all, fmt.Errorf("the replica is %v behind: see `pontoon storage status`", lag.Round(time.Minute)))
 	}
-	return s.Problems
+	return all
 }
 
 // recordMarker records the result of reading or writing the marker. After an outage, the last marker remains known.

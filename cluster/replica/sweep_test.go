@@ -9,6 +9,7 @@ import (
 	"github.com/pontoon-registry/pontoon/blobs"
 	"github.com/pontoon-registry/pontoon/cluster/backup"
 	"github.com/pontoon-registry/pontoon/cluster/owner"
+	"github.com/pontoon-registry/pontoon/meta/health"
 )
 
 // snapshots returns the snapshots of a cluster in the replica.
@@ -118,6 +119,14 @@ func TestALargeDeletionWaitsForApproval(t *testing.T) {
 		c.lead()
 		time.Sleep(untilCopied)
 		held := c.status().Held
+		var registry health.Registry
+		_ = registry.Run(t.Context(), "job", false, func(ctx context.Context) error {
+			health.Watch(ctx, c.node.jobProblem)
+			if got := registry.Status(ctx)[0].Problems; len(got) != 1 || got[0].ID != "deletion-held" {
+				t.Errorf("the job has the problems %+v", got)
+			}
+			return nil
+		})
 		if err := c.node.Check(t.Context()); held.Layers != int64(len(deleted)) || err == nil {
 			t.Fatalf("held = %+v, Check = %v, want %d layers and an error", held, err, len(deleted))
 		}

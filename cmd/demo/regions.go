@@ -76,7 +76,7 @@ func (d *demo) destroyStore(region string) (err error) {
 
 // addRegions adds all stores. Only the node in the first leader's region is ready before that.
 func (d *demo) addRegions(ctx context.Context) error {
-	leader, err := d.waitForLeaderWith(ctx, func(s *adminv1.GetStatusResponse) bool { return len(s.GetMembers()) == nodeCount })
+	leader, err := d.waitForLeader(ctx)
 	if err != nil {
 		return err
 	}

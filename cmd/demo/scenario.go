@@ -8,8 +8,6 @@ import (
 	"time"
 
 	"golang.org/x/sync/errgroup"
-
-	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 )
 
 const repository = "demo/hello"
@@ -132,17 +130,12 @@ func (d *demo) startCluster(ctx context.Context) (*node, error) {
 // waitForLeader waits until a node leads a cluster that tolerates one failure. Until the third node is a voter, killing
 // the leader would lose the quorum.
 func (d *demo) waitForLeader(ctx context.Context) (*node, error) {
-	return d.waitForLeaderWith(ctx, func(s *adminv1.GetStatusResponse) bool { return s.GetCluster().GetFailureTolerance() >= 1 })
-}
-
-// waitForLeaderWith waits until a node leads the cluster and its status satisfies a condition.
-func (d *demo) waitForLeaderWith(ctx context.Context, condition func(*adminv1.GetStatusResponse) bool) (*node, error) {
 	tick := time.NewTicker(pollInterval)
 	defer tick.Stop()
 	for {
 		for _, n := range d.nodes {
 			s, err := d.cfg.Status(ctx, n.dir)
-			if err == nil && s.GetCluster().GetLeader() == s.GetNode().GetId() && condition(s) {
+			if err == nil && s.GetCluster().GetLeader() == s.GetNode().GetId() && s.GetCluster().GetFailureTolerance() >= 1 {
 				return n, nil
 			}
 		}

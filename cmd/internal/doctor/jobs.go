@@ -25,6 +25,9 @@ func (all findings) withJobs(list []*adminv1.JobHealth) findings {
 		if p.Advice != "" {
 			suffix += ": " + p.Advice
 		}
+		if p.Procedure != "" {
+			suffix += "; follow " + p.Procedure
+		}
 		found := false
 		for i, f := range all {
 			if !isWarningOrProblem(f) || !p.Repeats(f.GetText()) {

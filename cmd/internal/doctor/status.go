@@ -116,7 +116,14 @@ func diagnoseQuorum(s *adminv1.GetStatusResponse, alone bool) findings {
 		return warning("quorum", "no node may fail: fault tolerance requires 3 voters, and the cluster has %d. Add nodes, "+
 			"and check that cluster.voters allows them", voters)
 	case tolerance < (voters-1)/2:
-		return warning("quorum", "%d voters, only %d more may fail: restart the missing nodes before you stop another", voters, tolerance)
+		var reasons []string
+		for _, m := range s.GetMembers() {
+			if m.GetVoter() && m.GetWriteProblem() != "" {
+				reasons = append(reasons, memberName(m)+" "+m.GetWriteProblem())
+			}
+		}
+		return warning("quorum", "%d voters, only %d more may fail: %s", voters, tolerance,
+			cmp.Or(strings.Join(reasons, ", "), "restart the missing nodes before you stop another"))
 	default:
 		return ok("quorum", "%d voters, %d more may fail", voters, tolerance)
 	}

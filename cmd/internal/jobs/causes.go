@@ -20,6 +20,9 @@ const (
 	WrongStore     = "same-store"
 	StoreMissing   = "store-missing"
 	StoreRejects   = "store"
+	StoreFull      = "store-full"
+	NotShared      = "backups-not-shared"
+	BucketSettings = "bucket-settings"
 	ReplicaRejects = "replica-store"
 	Outdated       = "outdated"
 	OtherCopy      = "other-copy"
@@ -32,6 +35,8 @@ var resources = map[string]string{
 	"rollback-check": Store, "signatures": Store,
 	"replica": Replica, "replica-watch": Replica, "second-store": Replica,
 	"backup": Backups, "backup-key": Backups, "backup-directory": Backups, "region-backups": Backups,
+	// These resources have the name of their health check.
+	"certificates": "certificate", "reload": "files", "imported-stores": "stores", "issuers": "issuers", "ldap": "ldap",
 }
 
 // cause is a kind of problem that explains the other problems of its resource.
@@ -50,12 +55,13 @@ var causes = []cause{
 	{"region-store", "regional-stores.md#troubleshoot-regional-stores", nil},
 	{WrongStore, storeProcedure, copies},
 	{StoreMissing, "scrub.md#refill-an-emptied-store", copies},
+	{StoreFull, storeProcedure, copies},
 	{StoreRejects, storeProcedure, copies},
 	{ReplicaRejects, "replica.md#troubleshoot-the-replica", nil},
 	{Outdated, "outdated.md", []string{Store, Backups, Replica}},
 	{OtherCopy, "outdated.md", []string{Store, Backups, Replica}},
 	{Recovered, "ownership.md", []string{Store, Backups, Replica}},
-	{"layers-missing", "scrub.md#run-a-pass-now", copies},
+	{"layers-missing", "scrub.md#run-a-pass-now", nil},
 	{"store-identity", "storage.md#storage-is-slow-or-down", copies},
 	{"wrong-key", "backup-encryption.md#troubleshoot-encryption", copies},
 	{"backup-key", "backup-encryption.md#troubleshoot-encryption", nil},
@@ -104,7 +110,7 @@ func group(all []*adminv1.JobHealth) {
 // markConsequences marks the problems that root explains. A cause that is specific to some nodes explains nothing on the others.
 func (c cause) markConsequences(root report, reports []report) {
 	// A full or deleted store affects all nodes, but an idle node notices that late.
-	everywhere := root.job.GetLeader() || c.id == StoreRejects || c.id == StoreMissing
+	everywhere := root.job.GetLeader() || c.id == StoreFull || c.id == StoreMissing
 	nodes := map[string]bool{}
 	for _, r := range reports {
 		if everywhere || (r.GetId() == c.id && r.GetResource() == root.GetResource()) {
@@ -113,10 +119,18 @@ func (c cause) markConsequences(root report, reports []report) {
 	}
 	for _, r := range reports {
 		explained := c.isNeededBy(r) || r.GetResource() == root.GetResource()
-		if explained && nodes[r.job.GetNode()] && !r.isGrouped() {
+		if explained && nodes[r.job.GetNode()] && !r.isGrouped() && !c.isUnrelated(r) {
 			r.Resource, r.Secondary = root.GetResource(), true
 		}
 	}
+}
+
+// isUnrelated reports whether r needs its own fix, even if it has the resource of c.
+func (c cause) isUnrelated(r report) bool {
+	if r.GetId() == "layers-missing" {
+		return c.id == StoreRejects || c.id == StoreFull
+	}
+	return r.GetId() == BucketSettings || r.GetId() == "deletion-held"
 }
 
 // isNeededBy reports whether r is an unspecific error of a job that needs the resource of c.
@@ -137,15 +151,17 @@ var checkJobs = map[string][]string{
 	"store":      {"store", "store-identity"},
 	"same-store": {"store-identity"},
 	"replica":    {"replica-watch", "replica", "pause"}, // The replica's jobs report nothing during a pause.
-	"audit":      {"audit"},
+	"audit":      {"audit"}, "certificate": {"certificates"}, "files": {"reload"}, "stores": {"imported-stores"},
+	"issuers": {"issuers"}, "ldap": {"ldap"},
 }
 
-// ExplainChecks sets the resource of the node's failed checks that a cause explains.
+// ExplainChecks sets the resource of the node's failed checks that a cause explains, or that a job reports too.
 func ExplainChecks(node *adminv1.NodeStatus, all []*adminv1.JobHealth) {
 	for _, r := range reportsOf(all) {
 		applies := r.job.GetLeader() || r.job.GetNode() == node.GetName()
 		for _, check := range node.GetChecks() {
-			if applies && r.isGrouped() && !check.GetOk() && slices.Contains(checkJobs[check.GetName()], r.job.GetName()) {
+			explains := r.isGrouped() || r.GetResource() == check.GetName()
+			if applies && explains && !check.GetOk() && slices.Contains(checkJobs[check.GetName()], r.job.GetName()) {
 				check.Resource = r.GetResource()
 			}
 		}

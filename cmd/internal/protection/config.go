@@ -72,7 +72,11 @@ type Site struct {
 }
 
 // Placement says which storage a site shares, and would be lost with.
-type Placement struct{ OnDataDisk, WithPrimary bool }
+type Placement struct {
+	OnDataDisk, BackupsOnDataDisk, WithOtherStore bool
+	// RulesUnread is true if the lifecycle rules of a bucket could not be read.
+	RulesUnread bool
+}
 
 func (s *Site) skips(v *meta.View, blob *metav1.Blob) bool { return s.Skips != nil && s.Skips(v, blob) }
 

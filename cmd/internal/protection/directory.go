@@ -11,6 +11,7 @@ import (
 
 	"github.com/pontoon-registry/pontoon/blobs"
 	"github.com/pontoon-registry/pontoon/cluster/pace"
+	"github.com/pontoon-registry/pontoon/cmd/internal/jobs"
 	"github.com/pontoon-registry/pontoon/meta"
 	"github.com/pontoon-registry/pontoon/meta/health"
 )
@@ -76,5 +77,5 @@ func findBackup(ctx context.Context, directory blobs.Archive, name string) error
 	for _, err := range directory.List(ctx, name, "") {
 		return err
 	}
-	return errors.New("backup.directory lacks the latest backup")
+	return health.Identify(errors.New("backup.directory lacks the latest backup"), jobs.NotShared, jobs.Backups)
 }

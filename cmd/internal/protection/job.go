@@ -109,7 +109,7 @@ func (j *Job) addChecks(s *Site, backups, layers, settings string) {
 		j.checks = append(j.checks, &check{layers, layerAdvice, "", store, s, j.verifyLayers, j.probeLayers, initial})
 	}
 	if s.Inspect != nil {
-		j.checks = append(j.checks, &check{settings, settingsAdvice, "bucket-settings", store, s, verifySettings, probeSettings, initial})
+		j.checks = append(j.checks, &check{settings, settingsAdvice, jobs.BucketSettings, store, s, verifySettings, probeSettings, initial})
 	}
 }
 

@@ -16,19 +16,24 @@ func isHealthy(m *adminv1.Member) bool {
 	return m.GetLastContact() != nil && m.GetLastContact().AsDuration() < maxLeaderSilence && m.GetWriteProblem() == ""
 }
 
-// ApplyJobs lowers the failure tolerance and the protection in s according to the jobs of all members. Call it before AddNodeLoss.
-// inDirectory is true if the backups are in a directory that holds no store.
-func ApplyJobs(s *adminv1.GetStatusResponse, inDirectory bool) {
+// ApplyJobs lowers the failure tolerance and the protection in s according to the jobs of all members. It returns the tolerance for
+// AddNodeLoss. inDirectory is true if the backups are in a directory that holds no store.
+func ApplyJobs(s *adminv1.GetStatusResponse, inDirectory bool) (tolerance int) {
+	tolerance = int(s.GetCluster().GetFailureTolerance())
 	losses := s.GetProtection().GetLosses()
+	if inDirectory && len(s.GetMembers()) > 1 {
+		losses[0] = worse(losses[0], directoryLoss(s))
+	}
 	for _, m := range s.GetMembers() {
-		if isHealthy(m) && jobs.Reports(s.GetJobs(), m.GetName(), jobs.WrongStore) {
-			m.WriteProblem = "does not have the cluster's store"
-			if m.GetVoter() && s.GetCluster().GetFailureTolerance() > 0 {
+		if problem := storeProblem(s, m); problem != "" && isHealthy(m) {
+			m.WriteProblem = problem
+			if m.GetVoter() {
+				tolerance--
+			}
+			// Installation scripts wait for the failure tolerance before they add the regions.
+			if m.GetVoter() && problem != storeNotAdded && s.GetCluster().GetFailureTolerance() > 0 {
 				s.Cluster.FailureTolerance--
 			}
-		}
-		if inDirectory && len(s.GetMembers()) > 1 {
-			losses[0] = worse(losses[0], directoryLoss(s, m))
 		}
 		if !jobs.Reports(s.GetJobs(), m.GetName(), jobs.Outdated, jobs.OtherCopy) {
 			continue
@@ -37,20 +42,49 @@ func ApplyJobs(s *adminv1.GetStatusResponse, inDirectory bool) {
 			losses[i] = worse(l, &adminv1.Loss{Detail: "a restore may load another copy of this cluster", Advice: otherJobAdvice})
 		}
 	}
+	return tolerance
 }
 
-// directoryLoss returns nil if a member has found the latest backup in its backup directory.
-func directoryLoss(s *adminv1.GetStatusResponse, m *adminv1.Member) *adminv1.Loss {
+// storeProblem returns why the store of m accepts no push, or "". A rejection that affects all voters is not a problem of a member.
+func storeProblem(s *adminv1.GetStatusResponse, m *adminv1.Member) string {
+	isRejected := func(m *adminv1.Member) bool {
+		return jobs.Reports(s.GetJobs(), m.GetName(), jobs.StoreRejects, jobs.StoreFull, jobs.StoreMissing)
+	}
+	canWrite := func(m *adminv1.Member) bool { return m.GetVoter() && m.GetLastContact() != nil && !isRejected(m) }
+	isNew := func(store *adminv1.RegionStore) bool {
+		return store.GetRegion() == m.GetRegion() && store.GetState() == notAdded
+	}
+	switch wrong := jobs.Reports(s.GetJobs(), m.GetName(), jobs.WrongStore); {
+	case wrong && slices.ContainsFunc(s.GetRegions().GetStores(), isNew):
+		return storeNotAdded
+	case wrong:
+		return "does not have the cluster's store"
+	case isRejected(m) && slices.ContainsFunc(s.GetMembers(), canWrite):
+		return "has a store that rejects requests"
+	}
+	return ""
+}
+
+// directoryLoss returns nil if at least two members have found the latest backup in their backup directory, and none has failed to.
+func directoryLoss(s *adminv1.GetStatusResponse) (l *adminv1.Loss) {
+	found := 0
 	for _, job := range s.GetJobs() {
 		switch {
-		case job.GetName() != "backup-directory" || job.GetNode() != m.GetName():
-		case len(job.GetProblems()) > 0:
+		case job.GetName() != "backup-directory":
+		case jobs.Reports(s.GetJobs(), job.GetNode(), jobs.NotShared):
 			return &adminv1.Loss{Detail: "the nodes do not share backup.directory", Advice: "mount the same volume on every node"}
-		case job.GetLastSuccess() != nil:
-			return nil
+		case len(job.GetProblems()) > 0:
+			l = notChecked(job.GetNode()+" could not list backup.directory", otherJobAdvice)
+		case job.GetLastSuccess() == nil:
+			l = notChecked(job.GetNode()+" has not checked backup.directory", "wait")
+		default:
+			found++
 		}
 	}
-	return notChecked(cmp.Or(m.GetName(), m.GetId())+" has not checked backup.directory", "wait, or start or upgrade that node")
+	if l == nil && found < 2 {
+		return notChecked("no second node has checked backup.directory", "start or upgrade the other nodes")
+	}
+	return l
 }
 
 // AddNodeLoss completes p with the loss of a node. tolerance is the number of voters that may fail, and sharedStore is false if the
@@ -59,7 +93,7 @@ func AddNodeLoss(p *adminv1.Protection, members []*adminv1.Member, tolerance int
 	var unhealthy []string
 	for _, m := range members {
 		if m.GetVoter() && !isHealthy(m) {
-			unhealthy = append(unhealthy, cmp.Or(m.GetName(), m.GetId()))
+			unhealthy = append(unhealthy, cmp.Or(m.GetName(), m.GetId())+" "+cmp.Or(m.GetWriteProblem(), "must be restarted or repaired"))
 		}
 	}
 	l := &adminv1.Loss{Kind: lossOfNode}
@@ -67,7 +101,7 @@ func AddNodeLoss(p *adminv1.Protection, members []*adminv1.Member, tolerance int
 	case tolerance > 0 && sharedStore:
 		l.Survivable, l.AtRisk, l.Detail = true, durationpb.New(0), "the other nodes continue"
 	case len(members) > 1 && len(unhealthy) > 0:
-		l.Detail, l.Advice = "the registry stops accepting pushes", "first restart or repair "+strings.Join(unhealthy, ", ")
+		l.Detail, l.Advice = "the registry stops accepting pushes", strings.Join(unhealthy, ", ")
 	default:
 		l = asLoss(lossOfNode, disks, "the registry stops; "+disks.GetDetail())
 	}

@@ -25,12 +25,14 @@ const (
 	// maxCopyDelay is how long a layer may wait for a copy before that is a problem.
 	maxCopyDelay = 15 * time.Minute
 
-	seeRegions = "see `pontoon region list`"
+	notAdded      = "not added"
+	storeNotAdded = "waits for `pontoon region add`"
+	seeRegions    = "see `pontoon region list`"
 )
 
 // storeStates holds the values of RegionStore.state.
 var storeStates = map[metav1.RegionStoreState]string{
-	metav1.RegionStoreState_REGION_STORE_STATE_UNSPECIFIED: "not added",
+	metav1.RegionStoreState_REGION_STORE_STATE_UNSPECIFIED: notAdded,
 	metav1.RegionStoreState_REGION_STORE_STATE_NEW:         "lost",
 	metav1.RegionStoreState_REGION_STORE_STATE_FILLING:     "filling",
 	metav1.RegionStoreState_REGION_STORE_STATE_FILLED:      "filled",

@@ -110,6 +110,8 @@ func (j *Job) save(ctx context.Context) error {
 
 // facts is what the checks need from the metadata.
 type facts struct {
+	members int
+	regions meta.RegionStores
 	system  *metav1.System
 	replica *metav1.Replica
 	backups []meta.BackupItem
@@ -127,7 +129,9 @@ func (c *Config) readFacts(ctx context.Context) (f facts, err error) {
 		paused, pauseErr := v.Paused()
 		scrub, scrubErr := v.Scrub()
 		f = facts{system: system, replica: row, backups: backups, paused: paused, scrubbing: scrub.GetRunning().GetRequested()}
-		return cmp.Or(systemErr, replicaErr, backupErr, pauseErr, scrubErr)
+		nodes, nodesErr := v.Nodes()
+		f.members, f.regions = len(nodes), v.RegionStores()
+		return cmp.Or(systemErr, replicaErr, backupErr, pauseErr, scrubErr, nodesErr)
 	})
 	for _, b := range f.backups {
 		switch {

@@ -8,6 +8,7 @@ import (
 
 const (
 	settingsAdvice = "correct the bucket's settings, and run `pontoon storage verify`"
+	unreadAdvice   = "check that the bucket responds, and allow s3:GetLifecycleConfiguration (with gcs, storage.buckets.get)"
 	// inspectInterval is the time between two inspections of a site's settings.
 	inspectInterval = time.Hour
 )
@@ -21,7 +22,7 @@ func verifySettings(ctx context.Context, a *attempt) (err error) {
 }
 
 func probeSettings(ctx context.Context, a *attempt) error {
-	if time.Since(a.inspected) < inspectInterval {
+	if time.Since(a.inspected) < inspectInterval && !a.placement.RulesUnread {
 		return nil
 	}
 	if err := verifySettings(ctx, a); err != nil {

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
 // The values of Loss.kind.
@@ -56,17 +57,18 @@ func (j *Job) report(ctx context.Context) (*adminv1.VerifyProtectionResponse, er
 	if j.cfg.Replica != nil {
 		site = j.evaluate(ctx, j.cfg.Replica, f, &out.Problems)
 	}
-	if j.sharesDataDisk(j.cfg.Primary) != nil && site.GetSurvivable() {
+	if j.sharesDataDisk(j.cfg.Primary, f) != nil && site.GetSurvivable() {
 		disks = asLoss(lossOfDisks, site, "restore from the replica")
 	} else {
 		disks = asLoss(lossOfDisks, disks, "restore the backup")
 	}
-	if j.placementOf(j.cfg.Replica).WithPrimary {
+	if j.placementOf(j.cfg.Replica).WithOtherStore {
 		site = &adminv1.Loss{Detail: "the replica is in the bucket or file system of the primary store", Advice: "move it to other storage"}
 	}
 	if len(j.cfg.Regions) > 0 { // Regions.AddLosses takes this result from the loss of the bucket, which all releases remove.
-		site = j.evaluateRegions(ctx, f, &out.Problems)
-		disks = worse(disks, site)
+		var layers *adminv1.Loss
+		site, layers = j.evaluateRegions(ctx, f, &out.Problems)
+		disks = worse(disks, layers)
 	}
 	var secret *adminv1.Loss
 	if j.cfg.SecretAtRisk != nil && j.cfg.SecretAtRisk(ctx) {
@@ -111,28 +113,43 @@ func notChecked(detail, advice string) *adminv1.Loss {
 }
 
 // sharesDataDisk returns nil unless a site, which may be nil, would be lost with the data directory.
-func (j *Job) sharesDataDisk(s *Site) *adminv1.Loss {
+func (j *Job) sharesDataDisk(s *Site, f facts) *adminv1.Loss {
 	const advice = "move them to other storage"
-	switch {
+	switch p := j.placementOf(s); {
 	case s != nil && s.InDataDir:
 		return &adminv1.Loss{Detail: "the layers or backups are inside cluster.datadir", Advice: advice}
-	case j.placementOf(s).OnDataDisk:
+	case p.OnDataDisk, p.BackupsOnDataDisk && f.members <= 1: // Several members check that they share the backup directory.
 		return &adminv1.Loss{Detail: "the layers or backups are on the file system of cluster.datadir", Advice: advice}
 	}
 	return nil
 }
 
-// evaluateRegions returns whether all regional stores have the layers that are recorded for them. One region's backup is needed for
-// no loss, so its failure is only a problem.
-func (j *Job) evaluateRegions(ctx context.Context, f facts, problems *[]string) *adminv1.Loss {
-	l := &adminv1.Loss{Survivable: true}
+// evaluateRegions returns whether all regional stores are separate and have their layers, and whether the verified stores together
+// have every layer. One region's backup is needed for no loss, so its failure is only a problem.
+func (j *Job) evaluateRegions(ctx context.Context, f facts, problems *[]string) (stores, layers *adminv1.Loss) {
+	layers = &adminv1.Loss{Survivable: true}
+	var shared *adminv1.Loss
+	failed, filled, complete := 0, false, false
 	for _, s := range j.cfg.Regions {
-		result := j.evaluate(ctx, s, f, problems)
-		if s.Source != nil {
-			l = worse(l, result)
+		result, row := j.evaluate(ctx, s, f, problems), f.regions.Named(s.Region)
+		switch {
+		case s.Source == nil:
+		case !result.GetSurvivable():
+			layers = worse(layers, result)
+			failed++
+		case row.GetState() == metav1.RegionStoreState_REGION_STORE_STATE_FILLED && !row.GetScanning():
+			filled = true
+			complete = complete || row.GetPending().GetBlobs() == 0
+		}
+		if j.placementOf(s).WithOtherStore {
+			shared = &adminv1.Loss{Detail: "region " + s.Region + " shares a bucket or file system with another", Advice: "move its store"}
 		}
 	}
-	return l
+	stores = worse(layers, shared)
+	if complete || (filled && failed < f.regions.Required()) {
+		return stores, nil
+	}
+	return stores, layers
 }
 
 // evaluate returns whether the registry could be recovered from a site. It appends to problems what a requested verification reports.
@@ -147,7 +164,7 @@ func (j *Job) evaluate(ctx context.Context, s *Site, f facts, problems *[]string
 		lag = time.Since(time.Unix(0, f.latest.GetWallTime()))
 	}
 	l, setup := &adminv1.Loss{Survivable: true, AtRisk: durationpb.New(max(0, lag))}, j.setup(s, f)
-	l = worse(l, j.sharesDataDisk(s))
+	l = worse(l, j.sharesDataDisk(s, f))
 	var verified *timestamppb.Timestamp
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -157,6 +174,9 @@ func (j *Job) evaluate(ctx context.Context, s *Site, f facts, problems *[]string
 		}
 		objection := j.objection(c, setup, siteErr)
 		l = worse(l, objection)
+		if c.placement.RulesUnread { // This is not a problem, because the permission is optional.
+			l = worse(l, notChecked(c.name+" (lifecycle rules) could not be read", unreadAdvice))
+		}
 		if c.found != "" {
 			*problems = append(*problems, c.name+": "+c.found)
 		} else if objection != nil {

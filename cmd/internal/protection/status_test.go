@@ -77,6 +77,7 @@ func TestAMissingCheckDiffersFromAKnownRisk(t *testing.T) {
 func TestTheLossesDependOnEveryMember(t *testing.T) {
 	for id, want := range map[string]string{
 		"healthy": "node disks site", "unchecked": "node site", "backup-directory": "node site",
+		jobs.StoreRejects: "disks site", jobs.NotShared: "node site", "older release": "node disks site",
 		"down": "disks site", jobs.WrongStore: "disks site", jobs.OtherCopy: "node", jobs.Outdated: "node",
 	} {
 		p := &adminv1.Protection{Losses: []*adminv1.Loss{{Kind: lossOfDisks, Survivable: true}, {Kind: lossOfSite, Survivable: true}}}
@@ -89,15 +90,63 @@ func TestTheLossesDependOnEveryMember(t *testing.T) {
 		case "healthy":
 		case "unchecked":
 			s.Jobs[0].LastSuccess = nil
+		case "older release":
+			s.Jobs = s.GetJobs()[1:]
 		case "down":
+			s.Jobs = s.GetJobs()[1:]
 			s.Members[0].LastContact, s.Cluster.FailureTolerance = nil, 0
 		default:
 			s.Jobs = append([]*adminv1.JobHealth{{Name: id, Node: "0", Problems: []*adminv1.JobProblem{{Id: id}}}}, s.GetJobs()...)
 		}
-		ApplyJobs(s, true)
-		AddNodeLoss(p, s.GetMembers(), int(s.GetCluster().GetFailureTolerance()), true)
+		AddNodeLoss(p, s.GetMembers(), ApplyJobs(s, true), true)
+		if id == "backup-directory" && !p.GetLosses()[1].GetNotChecked() {
+			t.Errorf("a failed listing proves nothing, but got %v", p)
+		}
 		if got := survivable(p); got != want {
 			t.Errorf("%s: %q is survivable, want %q", id, got, want)
 		}
+	}
+}
+
+func TestTheToleranceIgnoresNewRegionsAndRejectionsOfAllVoters(t *testing.T) {
+	for _, c := range []struct {
+		id, state string
+		want      int32
+	}{{jobs.WrongStore, notAdded, 1}, {jobs.WrongStore, "filled", 0}, {jobs.StoreRejects, "filled", 1}} {
+		s := &adminv1.GetStatusResponse{
+			Cluster: &adminv1.ClusterStatus{FailureTolerance: 1},
+			Regions: &adminv1.ListRegionsResponse{Stores: []*adminv1.RegionStore{{Region: "us", State: c.state}}},
+		}
+		for _, name := range []string{"a", "b", "c"} {
+			s.Members = append(s.Members, &adminv1.Member{Name: name, Region: "us", Voter: true, LastContact: durationpb.New(0)})
+			s.Jobs = append(s.Jobs, &adminv1.JobHealth{Node: name, Problems: []*adminv1.JobProblem{{Id: c.id}}})
+		}
+		ApplyJobs(s, false)
+		if got := s.GetCluster().GetFailureTolerance(); got != c.want {
+			t.Errorf("%+v: got %d", c, got)
+		}
+	}
+}
+
+func TestUnreadRulesAreUncheckedButNoProblem(t *testing.T) {
+	run(t, func(t *testing.T, f *fixture) {
+		var allowed atomic.Bool
+		f.stop()
+		f.cfg.Replica.Inspect = func(context.Context) (Placement, error) { return Placement{RulesUnread: !allowed.Load()}, nil }
+		f.lead()
+		if l := f.verify(0).GetLosses()[1]; !l.GetNotChecked() || l.GetAdvice() != unreadAdvice {
+			t.Errorf("got %v", l)
+		}
+		f.expectJobProblems(0)
+		allowed.Store(true)
+		f.await(all)
+	})
+}
+
+func TestBackupsOnTheDataDiskOfTheOnlyMemberAreAtRisk(t *testing.T) {
+	s := &Site{}
+	j := &Job{checks: []*check{{site: s, checkState: checkState{inspected: time.Now(), placement: Placement{BackupsOnDataDisk: true}}}}}
+	if j.sharesDataDisk(s, facts{members: 1}) == nil || j.sharesDataDisk(s, facts{members: 3}) != nil {
+		t.Error("only a single member should be at risk")
 	}
 }

@@ -257,10 +257,11 @@ func (r *registry) readOwnReplicaMarker(ctx context.Context, s *store) (replica.
 
 // addMemberLosses completes the leader's results in s with the state of the members.
 func (r *registry) addMemberLosses(s *adminv1.GetStatusResponse, regions protection.Regions) {
-	protection.ApplyJobs(s, r.backupDirectory() != "")
+	s.Regions = regions.ListRegionsResponse
+	tolerance := protection.ApplyJobs(s, r.backupDirectory() != "")
 	p, members := s.GetProtection(), s.GetMembers()
 	sharedStore := !r.backup.storeInDataDir[r.roles.state.Load().primary]
-	protection.AddNodeLoss(p, members, int(s.GetCluster().GetFailureTolerance()), sharedStore)
+	protection.AddNodeLoss(p, members, tolerance, sharedStore)
 	if regions.Added {
 		regions.AddLosses(p, members, r.cfg.Backup.OwnLocation())
 		return

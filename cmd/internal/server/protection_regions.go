@@ -55,10 +55,8 @@ func (r *registry) regionLayers(region, location string) *protection.Site {
 		Skips: func(v *meta.View, blob *metav1.Blob) bool {
 			return blob.GetStore() != r.store.name || !v.RegionStores().Has(blob, region)
 		},
-		Inspect: func(ctx context.Context) (protection.Placement, error) {
-			return protection.Placement{}, r.checkRules(ctx, s.bucket)
-		},
-		Open: func(ctx context.Context) (uint64, error) { return 0, r.checkRegionUsable(ctx, region) },
+		Inspect: func(ctx context.Context) (protection.Placement, error) { return r.inspectRegion(ctx, region) },
+		Open:    func(ctx context.Context) (uint64, error) { return 0, r.checkRegionUsable(ctx, region) },
 		Lag: func(ctx context.Context) (time.Duration, error) {
 			return 0, cmp.Or(r.checkRegionUsable(ctx, region), r.checkScrubReads(ctx))
 		},

@@ -5,22 +5,26 @@ import (
 	"errors"
 
 	"github.com/pontoon-registry/pontoon/cluster/owner"
+	"github.com/pontoon-registry/pontoon/cmd/config"
 	"github.com/pontoon-registry/pontoon/cmd/internal/bucket"
 	"github.com/pontoon-registry/pontoon/cmd/internal/protection"
 )
 
 // checkRules returns an error if a rule of b will delete layers or backups, or make them unreadable. b is nil for a directory.
-func (r *registry) checkRules(ctx context.Context, b *bucket.Bucket) error {
+// It returns p with RulesUnread set if the rules are unknown.
+func (r *registry) checkRules(ctx context.Context, b *bucket.Bucket, p protection.Placement) (_ protection.Placement, err error) {
 	if b == nil {
-		return nil
+		return p, nil
 	}
-	findings, err := b.Inspect(ctx, r.cfg.GC.Uploads)
+	findings, inspectErr := b.Inspect(ctx, r.cfg.GC.Uploads)
+	p.RulesUnread = p.RulesUnread || inspectErr != nil
 	for _, finding := range findings {
+		p.RulesUnread = p.RulesUnread || finding.RulesUnread
 		if finding.Grave && finding.Name != "uploads" {
 			err = errors.Join(err, errors.New(finding.Text))
 		}
 	}
-	return err
+	return p, err
 }
 
 // inspectPrimary implements Site.Inspect for the primary store, which has the index i, and for the backup location.
@@ -28,33 +32,55 @@ func (r *registry) inspectPrimary(ctx context.Context, i int) (p protection.Plac
 	dataDir := r.cfg.Cluster.DataDir
 	p.OnDataDisk = r.storeConfig(i).SameFileSystem(dataDir)
 	if len(r.regionalStores(ctx)) == 0 {
-		err = r.checkRules(ctx, r.roles.stores[i].bucket)
+		p, err = r.checkRules(ctx, r.roles.stores[i].bucket, p)
 	}
 	if backupsFollowLayers(r.cfg) {
 		return p, err
 	}
-	if r.cfg.Cluster.Alone() && r.cfg.BackupLocation().SameFileSystem(dataDir) { // Several nodes check that they share it.
-		p.OnDataDisk = true
-	}
-	return p, errors.Join(err, r.checkRules(ctx, r.backup.bucket))
+	p.BackupsOnDataDisk = r.cfg.BackupLocation().SameFileSystem(dataDir)
+	p, backupErr := r.checkRules(ctx, r.backup.bucket, p)
+	return p, errors.Join(err, backupErr)
 }
 
 // inspectReplica implements Site.Inspect for the replica of the store with the index i.
 func (r *registry) inspectReplica(ctx context.Context, i int) (p protection.Placement, err error) {
-	primary, second := r.storeConfig(i), r.storeConfig(1-i)
-	p.OnDataDisk = second.SameFileSystem(r.cfg.Cluster.DataDir)
-	switch alias, possible := second.AliasOf(primary); {
-	case !primary.IsBucket():
-		p.WithPrimary = second.SameFileSystem(primary.Filesystem.RootDirectory)
-	case second.SameBucket(primary):
-		p.WithPrimary = true
-	case possible:
-		b, err := bucket.Open(ctx, alias.ForBucket())
+	p.OnDataDisk = r.storeConfig(1 - i).SameFileSystem(r.cfg.Cluster.DataDir)
+	p.WithOtherStore, err = r.sharesStorage(ctx, r.storeConfig(1-i), r.storeConfig(i))
+	if err != nil {
+		return p, err
+	}
+	return r.checkRules(ctx, r.roles.stores[1-i].bucket, p)
+}
+
+// inspectRegion implements Site.Inspect for a regional store.
+func (r *registry) inspectRegion(ctx context.Context, region string) (p protection.Placement, err error) {
+	own, _ := r.cfg.Region(region)
+	for _, s := range r.regionalStores(ctx) {
+		other, configured := r.cfg.Region(s.Region)
+		if p.WithOtherStore || !configured || s.Region == region || other.Storage.Filesystem.Shared {
+			continue
+		}
+		p.WithOtherStore, err = r.sharesStorage(ctx, own.Storage, other.Storage)
 		if err != nil {
 			return p, err
 		}
-		defer func() { _ = b.Close() }() // Nothing was written.
-		p.WithPrimary = owner.MarkIn(b.Driver, r.log).Holds(ctx, r.node.ClusterID()) == nil
 	}
-	return p, r.checkRules(ctx, r.roles.stores[1-i].bucket)
+	return r.checkRules(ctx, r.regionStores[region].bucket, p)
+}
+
+// sharesStorage reports whether c is in the bucket or file system of other, which has the cluster's ownership marker.
+func (r *registry) sharesStorage(ctx context.Context, c, other config.StorageConfig) (bool, error) {
+	if !other.IsBucket() {
+		return c.SameFileSystem(other.Filesystem.RootDirectory), nil
+	}
+	alias, possible := c.AliasOf(other)
+	if same := c.SameBucket(other); same || !possible {
+		return same, nil
+	}
+	b, err := bucket.Open(ctx, alias.ForBucket())
+	if err != nil {
+		return false, err
+	}
+	defer func() { _ = b.Close() }() // Nothing was written.
+	return owner.MarkIn(b.Driver, r.log).Holds(ctx, r.node.ClusterID()) == nil, nil
 }

@@ -19,7 +19,6 @@ func (r *registry) Status(ctx context.Context) (*adminv1.GetStatusResponse, erro
 	jobs.ExplainChecks(out.GetNode(), out.GetJobs())
 	out.Protection = r.backup.verification.Status(ctx)
 	regions, _ := r.readRegions(ctx) // A node without metadata has a status too.
-	out.Regions = regions.ListRegionsResponse
 	r.addMemberLosses(out, regions)
 	return out, nil
 }

@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"github.com/pontoon-registry/pontoon/blobs"
@@ -30,6 +31,7 @@ type storeHealth struct {
 	// wake signals run to probe immediately.
 	wake      chan struct{}
 	isReplica atomic.Bool
+	isFull    atomic.Bool // true if the latest problem was a lack of space
 
 	mu            sync.Mutex // guards the fields below
 	writes, reads accessHealth
@@ -129,6 +131,7 @@ func (h *storeHealth) setUnhealthy(access *accessHealth, reason string, err erro
 		h.log.Warn("the store rejects "+access.name+": "+reason, "error", err)
 	}
 	access.problem, access.missing = reason, errors.Is(err, s3.ErrNoBucket)
+	h.isFull.Store(errors.Is(err, blobs.ErrNoRoom) || errors.Is(err, syscall.ENOSPC))
 }
 
 // isMissing reports whether the bucket does not exist.
@@ -146,6 +149,8 @@ func (h *storeHealth) jobProblem(context.Context) error {
 		return nil
 	case h.isReplica.Load():
 		return health.Identify(errors.New(problem), jobs.ReplicaRejects, jobs.Replica)
+	case h.isFull.Load():
+		return health.Identify(errors.New(problem), jobs.StoreFull, jobs.Store)
 	case h.isMissing():
 		return health.Identify(errors.New(problem), jobs.StoreMissing, jobs.Store)
 	}

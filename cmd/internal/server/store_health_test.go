@@ -122,3 +122,15 @@ func TestProbesAreInfrequent(t *testing.T) {
 		}
 	})
 }
+
+func TestAFullStoreDiffersFromOtherRejections(t *testing.T) {
+	for cause, want := range map[error]bool{blobs.ErrNoRoom: true, errForbidden: false} {
+		h := newStoreHealth(error.Error, slog.New(slog.DiscardHandler))
+		for range maxRejections {
+			h.record(&h.writes, cause)
+		}
+		if h.isFull.Load() != want {
+			t.Errorf("%v: isFull should be %v", cause, want)
+		}
+	}
+}
