@@ -13,6 +13,7 @@ import (
 	"github.com/pontoon-registry/pontoon/blobs"
 	"github.com/pontoon-registry/pontoon/blobs/paced"
 	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/health"
 )
 
 const (
@@ -27,9 +28,12 @@ type Listing struct {
 	Store blobs.Store
 	// Region is empty unless the store is regional. Only recorded copies count in a regional store, because no others are read.
 	Region string
+	// Reader is set if the store is known to have damaged layers, so that sizes prove nothing. It verifies the content of the layers
+	// that no other store has.
+	Reader *paced.Reader
 	// Err is why the store is not checked. ListCopies sets it if the store fails, and counts no further copies there.
 	Err error
-	// Missing counts the expected layers that are absent or have the wrong size.
+	// Missing counts the expected layers that are absent, or have the wrong size or content.
 	Missing int64
 
 	next func() (blobs.Object, error, bool)
@@ -50,7 +54,13 @@ type ListedLayer struct {
 // ListCopies compares the layers that the local state has under storeName with the keys and sizes in the stores. It calls visit for
 // each page of layers, and stops at its first error. Its memory does not depend on the number of layers.
 func ListCopies(ctx context.Context, ledger meta.Ledger, storeName string, stores []*Listing, visit func([]ListedLayer) error) error {
+	var intact, damaged []*Listing
 	for _, s := range stores {
+		if s.Reader == nil {
+			intact = append(intact, s)
+		} else {
+			damaged = append(damaged, s)
+		}
 		next, stop := iter.Pull2(listWithTimeout(ctx, s.Store))
 		defer stop()
 		s.next = next
@@ -60,7 +70,7 @@ func ListCopies(ctx context.Context, ledger meta.Ledger, storeName string, store
 		if err != nil {
 			return err
 		}
-		for _, s := range stores {
+		for _, s := range slices.Concat(intact, damaged) {
 			if s.Err == nil {
 				s.Err = s.count(ctx, page)
 			}
@@ -134,7 +144,16 @@ func (s *Listing) count(ctx context.Context, page []ListedLayer) error {
 			return errors.Join(err, stats.Wait())
 		}
 		listed := s.last.Key == l.Key && s.last.Size == l.Size
-		if !listed && l.IsExpectedIn(s.Region) { // The listing may be older than the state.
+		switch {
+		case !l.IsExpectedIn(s.Region):
+		case s.Reader != nil && l.Found == 0:
+			stats.Go(func() error {
+				health.Progress(ctx)
+				fault, err := s.Reader.Check(ctx, s.Store, l.Layer)
+				missing[i] = fault != paced.Intact
+				return err
+			})
+		case !listed: // The listing may be older than the state.
 			stats.Go(func() (err error) {
 				missing[i], err = isAbsent(ctx, s.Store, l.Layer)
 				return err

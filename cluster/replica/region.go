@@ -34,6 +34,8 @@ type RegionsConfig struct {
 	BackupsPending func(context.Context) bool
 	// Imported returns the imported stores that serve layers from a region's bucket or directory. By default there are none.
 	Imported func(ctx context.Context, region string) ([]string, error)
+	// HasBadLayers reports whether a region's store has failed its verification. By default none has.
+	HasBadLayers func(ctx context.Context, region string) bool
 	// ProbeWrite tests that a region's store accepts writes, and RejectedWrite returns why it has recently rejected an upload.
 	// By default, all stores accept writes.
 	ProbeWrite    func(ctx context.Context, region string) error

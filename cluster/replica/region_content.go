@@ -48,7 +48,7 @@ func (c *contentCheck) step(ctx context.Context) error {
 	}
 	list, err := c.needsListing(ctx, s)
 	if list {
-		c.dropped, err = c.dropMissingCopies(ctx, s)
+		c.dropped, err = c.dropMissingCopies(ctx, s, nil)
 	}
 	if err == nil {
 		c.checked = time.Now()
@@ -125,10 +125,10 @@ func (l regionLayer) isInOtherStore(ctx context.Context, s RegionStore) (_ bool,
 }
 
 // dropMissingCopies lists a store, and has the layers that it lacks copied again. It returns the key of one of them. It drops a
-// record only if another store has the layer, because this node may be the one with the wrong store.
-func (r *Regions) dropMissingCopies(ctx context.Context, s RegionStore) (example string, err error) {
+// record only if another store has the layer, because this node may be the one with the wrong store. reader is Listing.Reader.
+func (r *Regions) dropMissingCopies(ctx context.Context, s RegionStore, reader *paced.Reader) (example string, err error) {
 	var unchecked error
-	listing := &Listing{Store: s.Blobs, Region: s.Region}
+	listing := &Listing{Store: s.Blobs, Region: s.Region, Reader: reader}
 	err = ListCopies(ctx, r.cfg.Ledger, r.cfg.StoreName, []*Listing{listing}, func(page []ListedLayer) error {
 		health.Progress(ctx)
 		if listing.Err != nil {

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/pontoon-registry/pontoon/blobs/paced"
 	"github.com/pontoon-registry/pontoon/cluster/internal/job"
 	"github.com/pontoon-registry/pontoon/cluster/owner"
 	"github.com/pontoon-registry/pontoon/cluster/pace"
@@ -215,6 +216,8 @@ type removalCheck struct {
 	// listed is the time of the last listing, and removal the log index of the newest removal that it covers.
 	listed  time.Time
 	removal uint64
+	// readers has an entry for each region whose layers that listing has read.
+	readers map[string]*paced.Reader
 }
 
 // mayAdvance reports whether a store is draining and its scan may continue. The scan relies on the recorded copies, so these are
@@ -231,18 +234,25 @@ func (c *removalCheck) mayAdvance(ctx context.Context, row *metav1.RegionStore) 
 		return false, err
 	}
 	started := row.GetChanged().GetIndex()
-	if started <= c.removal && time.Since(c.listed) < listingMaxAge {
+	readers, newDamage := map[string]*paced.Reader{}, false
+	for _, s := range c.Targets(ctx) {
+		if c.cfg.HasBadLayers != nil && c.cfg.HasBadLayers(ctx, s.Region) {
+			readers[s.Region] = c.limited
+			newDamage = newDamage || c.readers[s.Region] == nil
+		}
+	}
+	if !newDamage && started <= c.removal && time.Since(c.listed) < listingMaxAge {
 		return true, nil
 	}
 	for _, s := range c.Targets(ctx) {
 		if s.Err != nil {
 			return false, storeError(s.Region, s.Err)
 		}
-		if _, err := c.dropMissingCopies(ctx, s); err != nil {
+		if _, err := c.dropMissingCopies(ctx, s, readers[s.Region]); err != nil {
 			return false, err
 		}
 	}
-	c.listed, c.removal = time.Now(), max(c.removal, started)
+	c.listed, c.removal, c.readers = time.Now(), max(c.removal, started), readers
 	return false, nil // The listing may have taken long, so the next call checks the other conditions again.
 }
 

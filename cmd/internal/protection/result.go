@@ -29,6 +29,8 @@ type result struct {
 	// Setup is a hash of the locations, keys and identities to which the result applies.
 	Setup string    `json:"setup"`
 	Began time.Time `json:"began"`
+	// Resource is that of the check. It is set when the result is stored.
+	Resource string `json:"resource,omitempty"`
 	// Extent is the backup that was last found. Probes advance it in memory.
 	Extent backup.Extent `json:"extent,omitzero"`
 	// Marked is true once Site.Directory has received its marker.
@@ -73,10 +75,9 @@ func (r *result) due(interval time.Duration) time.Time {
 // drops it. If it is evicted, the next leader verifies again.
 var checkpointID = sha256.Sum256([]byte(actor))
 
-// load reads the results of the previous leader.
-func (j *Job) load(ctx context.Context) error {
-	var saved map[string]result
-	err := j.cfg.Ledger.View(ctx, meta.Read{}, func(v *meta.View) error {
+// readResults returns the stored results by the names of their checks.
+func readResults(ctx context.Context, ledger meta.Ledger, read meta.Read) (saved map[string]result, err error) {
+	err = ledger.View(ctx, read, func(v *meta.View) error {
 		body, err := v.LayerCheckpoint(checkpointID)
 		if err == nil && json.Unmarshal(body, &saved) != nil {
 			saved = nil // There is no usable checkpoint, so every check is due.
@@ -84,7 +85,28 @@ func (j *Job) load(ctx context.Context) error {
 		return err
 	})
 	if err != nil && meta.KindOf(err) != metav1.Kind_KIND_UNSUPPORTED {
-		return fmt.Errorf("read the last verification: %w", err)
+		return nil, fmt.Errorf("read the last verification: %w", err)
+	}
+	return saved, nil
+}
+
+// HasBadLayers reports whether the last verification has found a bad layer in a store, or its result cannot be read. resource names
+// the store as in a JobProblem. Any node can call it.
+func HasBadLayers(ctx context.Context, ledger meta.Ledger, resource string) bool {
+	saved, err := readResults(ctx, ledger, meta.Read{Local: true})
+	for _, r := range saved {
+		if r.Resource == resource && len(r.Suspect) > 0 {
+			return true
+		}
+	}
+	return err != nil
+}
+
+// load reads the results of the previous leader.
+func (j *Job) load(ctx context.Context) error {
+	saved, err := readResults(ctx, j.cfg.Ledger, meta.Read{})
+	if err != nil {
+		return err
 	}
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -98,7 +120,9 @@ func (j *Job) load(ctx context.Context) error {
 func (j *Job) save(ctx context.Context) error {
 	results := map[string]result{}
 	for _, c := range j.checks {
-		results[c.name] = c.result
+		r := c.result
+		r.Resource = c.resource
+		results[c.name] = r
 	}
 	body, err := json.Marshal(results)
 	if err != nil {

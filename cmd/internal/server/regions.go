@@ -63,6 +63,7 @@ func (r *registry) openRegions(context.Context) error {
 		Claim:          func(ctx context.Context, region string) error { return r.gc.claimStore(ctx, r.regionStores[region]) },
 		BackupsPending: r.backupCopiesPending,
 		Imported:       r.ImportedInRegion,
+		HasBadLayers:   r.regionHasBadLayers,
 		ProbeWrite:     r.probeRegionWrite,
 		RejectedWrite:  func(region string) error { return r.regionStores[region].health.rejectedWrite() },
 		Peers:          regionPeers{r.node},

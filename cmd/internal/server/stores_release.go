@@ -11,8 +11,11 @@ import (
 	"strings"
 
 	"github.com/pontoon-registry/pontoon/blobs"
+	"github.com/pontoon-registry/pontoon/blobs/paced"
 	"github.com/pontoon-registry/pontoon/cluster/replica"
 	"github.com/pontoon-registry/pontoon/cmd/config"
+	"github.com/pontoon-registry/pontoon/cmd/internal/jobs"
+	"github.com/pontoon-registry/pontoon/cmd/internal/protection"
 	"github.com/pontoon-registry/pontoon/meta"
 	"github.com/pontoon-registry/pontoon/meta/units"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
@@ -26,7 +29,11 @@ func (r *registry) listRemaining(
 	stores := slices.DeleteFunc(r.allStores(ctx), func(s listedStore) bool { return s.role == roleImported || !remains(s) })
 	var listings []*replica.Listing
 	for _, s := range stores {
-		listings = append(listings, &replica.Listing{Store: s.store.blobs, Region: s.region, Err: s.admit(ctx)})
+		listing := &replica.Listing{Store: s.store.blobs, Region: s.region, Err: s.admit(ctx)}
+		if r.hasBadLayers(ctx, s) {
+			listing.Reader = paced.NewReader(r.cfg.Scrub.Bandwidth)
+		}
+		listings = append(listings, listing)
 	}
 	var checked int64
 	defer func() { r.listedLayers.Add(-checked) }()
@@ -56,6 +63,21 @@ func (r *registry) listRemaining(
 		}
 	}
 	return warnings, err
+}
+
+// hasBadLayers reports whether one of the cluster's own stores has failed its verification.
+func (r *registry) hasBadLayers(ctx context.Context, s listedStore) bool {
+	switch s.role {
+	case roleRegional:
+		return r.regionHasBadLayers(ctx, s.region)
+	case roleReplica:
+		return protection.HasBadLayers(ctx, r.node, jobs.Replica)
+	}
+	return protection.HasBadLayers(ctx, r.node, jobs.Store)
+}
+
+func (r *registry) regionHasBadLayers(ctx context.Context, region string) bool {
+	return protection.HasBadLayers(ctx, r.node, jobs.Region+region)
 }
 
 // OnlyInRegion implements admin.Inventory.
