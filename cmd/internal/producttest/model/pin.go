@@ -69,6 +69,9 @@ func unpin(s *Site, p *Prediction, op Op) {
 	selected := func(key string) bool { return key == op.Image+" "+s.subject(op.User) }
 	if op.Mode == "all" {
 		s.authorize(p, op.User, "administer", op.Repo)
+		if !s.authorizeCall(&Prediction{}, op.User, "pin", s.resolve(op.Repo)) { // an alias has the permissions of the new name
+			p.Tolerate(Refused)
+		}
 		selected = func(key string) bool { return r.Pins[key].Image == op.Image }
 	}
 	if !slices.ContainsFunc(keys(r.Pins), selected) {
