@@ -3,11 +3,14 @@ package producttest
 import (
 	"context"
 	"errors"
+	"os"
+	"path/filepath"
 	"strconv"
 	"time"
 
 	"connectrpc.com/connect"
 
+	"github.com/pontoon-registry/pontoon/cmd/internal/producttest/model"
 	"github.com/pontoon-registry/pontoon/cmd/internal/producttest/site"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 	"github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1/adminv1connect"
@@ -41,6 +44,7 @@ func backupExecutors(executors executorTable) {
 		}
 		return nil, c.site.Restore(ctx, name)
 	}
+	executors["use-stores"] = func(context.Context, *call) ([]string, error) { return nil, nil } // see siteConfig
 	executors["resume"] = resume
 }
 
@@ -67,5 +71,21 @@ func resume(ctx context.Context, c *call) ([]string, error) {
 		return nil, err
 	}
 	_, err = receive(collection.AdoptStore(ctx, &adminv1.AdoptStoreRequest{From: status.GetMark().GetCluster()}))
+	if err == nil && c.layout == model.WithReplica {
+		err = c.asOperator().claimReplica(ctx)
+	}
 	return values, err
+}
+
+// claimReplica takes over the replica. After two restores in a row, its owner is not the cluster's predecessor, and the manual says
+// to delete its marker.
+func (c *call) claimReplica(ctx context.Context) error {
+	restores := c.restores - c.claimed
+	c.claimed = c.restores
+	if restores > 1 {
+		if err := os.RemoveAll(filepath.Join(c.regionDir(model.ReplicaStore), "_objects", "pontoon-replica.json")); err != nil {
+			return err
+		}
+	}
+	return c.command(ctx, "storage claim-replica --yes")
 }

@@ -48,7 +48,9 @@ type driver struct {
 	executors executorTable
 	started   time.Time
 	restores  int               // from a backup
+	claimed   int               // the number of restores before the replica was last claimed
 	scanning  bool              // the main site has a scanner
+	layout    string            // of the main site's stores
 	used      [model.Sites]bool // the sites to probe
 	logins    [model.Sites]map[string]*login
 	tokens    map[string]string         // a registry token for each secret
@@ -81,11 +83,19 @@ func siteConfig(ops []model.Op) site.Config {
 	uses := func(kind string) bool {
 		return slices.ContainsFunc(ops, func(op model.Op) bool { return op.Kind == kind })
 	}
+	layout := layoutOf(ops)
 	config.Scanner = uses("set-vulnerability-rule")
-	config.Settings["backup.enabled"] = strconv.FormatBool(uses("backup"))
+	config.Settings["backup.enabled"] = strconv.FormatBool(uses("backup") || layout != "")
 	config.Settings["console.enabled"] = "true"
-	if uses("add-regions") {
+	if uses("add-regions") || layout == model.WithRegions {
 		maps.Copy(config.Settings, regionSettings)
+	}
+	if layout != "" { // A shared directory counts as a separate disk.
+		config.Settings["storage.filesystem.shared"] = "true"
+	}
+	if layout == model.WithReplica {
+		config.Settings["replica.filesystem.rootdirectory"] = "$dir/store-" + model.ReplicaStore
+		config.Settings["replica.filesystem.shared"] = "true"
 	}
 	return config
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"os"
-	"testing/synctest"
 	"time"
 
 	"github.com/pontoon-registry/pontoon/cmd/internal/producttest/model"
@@ -16,8 +15,8 @@ import (
 // regionSettings gives the main site a store in each of model.Regions.
 var regionSettings = map[string]string{
 	"cluster.region": model.HomeRegion,
-	"regions": `[{name: home}, {name: near, filesystem: {rootdirectory: "$dir/store-near"}},
-		{name: far, filesystem: {rootdirectory: "$dir/store-far"}}]`,
+	"regions": `[{name: home}, {name: near, filesystem: {rootdirectory: "$dir/store-near", shared: true}},
+		{name: far, filesystem: {rootdirectory: "$dir/store-far", shared: true}}]`,
 }
 
 func regionExecutors(executors executorTable) {
@@ -66,8 +65,7 @@ func destroyStore(ctx context.Context, c *call) ([]string, error) {
 	if _, err := c.regions().DeclareRegionLost(ctx, &adminv1.DeclareRegionLostRequest{Region: c.Name, DryRun: true}); err != nil {
 		return nil, err
 	}
-	synctest.Wait()
-	if err := errors.Join(os.RemoveAll(c.regionDir(c.Name)), os.Mkdir(c.regionDir(c.Name), 0o700)); err != nil {
+	if err := emptyDir(c.regionDir(c.Name)); err != nil {
 		return nil, err
 	}
 	if _, err := c.regions().DeclareRegionLost(ctx, &adminv1.DeclareRegionLostRequest{Region: c.Name}); err != nil {

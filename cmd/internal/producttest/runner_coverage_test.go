@@ -74,13 +74,18 @@ func pairGaps(features []model.Feature, pairs map[[2]string]int) (gaps []string)
 // isWrite is false for reads, and for kinds that only generate operations of other kinds.
 func isWrite(k model.Kind) bool { return !k.Read && k.Predict != nil }
 
-// kindGaps describes the kinds of writes that were never accepted.
+// kindGaps describes the kinds of writes that were never accepted, and the damages and losses that no drill inflicted.
 func kindGaps(accepted map[string]int) (gaps []string) {
 	for _, f := range model.Features() {
 		for _, k := range f.Kinds {
 			if isWrite(k) && accepted[k.Name] == 0 {
 				gaps = append(gaps, k.Name+" was never accepted: generate valid arguments more often")
 			}
+		}
+	}
+	for _, kind := range drillKinds() {
+		if accepted[kind] == 0 {
+			gaps = append(gaps, kind+" was never inflicted: check that the product still promises to survive, or choose other seeds")
 		}
 	}
 	return gaps

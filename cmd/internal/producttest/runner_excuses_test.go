@@ -11,8 +11,6 @@ var excusedMethods = []methodExcuse{
 	{"DoctorService", "Examine", "examines the real host and its network"},
 	{"AdoptService", "Adopt", "needs the store of a previous registry"},
 	{"OldStoreService", "ListOldStores DecideOldStore", "needs the store of a previous registry"},
-	{"ReplicaService", "CheckReplica ClaimReplica PruneReplica", "needs a replica store"},
-	{"StorageService", "ApproveReplicaDeletions SwapStores", "needs a replica store"},
 	{"AnomalyService", "ListAnomalies TestAnomalyRules", "needs a long history of pulls"},
 	{"AuditService", "SetAuditRetention", "takes effect after days, and a run lasts minutes"},
 
@@ -24,7 +22,6 @@ var excusedMethods = []methodExcuse{
 	{"WebhookUpdateService", "UpdateWebhook", "the model has no events"},
 	{"ObjectSourceService", "GetObjectSources", "the model does not track which source manages an object"},
 	{"MirrorService", "VerifyMirror", "the model compares both sites itself"},
-	{"ProtectionService", "VerifyProtection", "the test restores backups instead of sampling them"},
 	{"VerdictService", "ExplainVerdict", "the model checks the decisions, not their explanations"},
 
 	// These methods are gaps in the model.
@@ -32,7 +29,8 @@ var excusedMethods = []methodExcuse{
 	{"RemoteService", "ChangeRemote CheckRemote RemoveRemote", "all remotes name the second site, with a fixed login"},
 	{"MinAgeService", "ReleaseImage", "the caches have no minimum age"},
 	{"SecurityService", "RequestScan", "the vulnerabilities of an image never change"},
-	{"ScrubService", "StartScrub CancelScrub", "no layer is damaged unnoticed"},
+	{"ScrubService", "CancelScrub", "a pass ends within one step"},
+	{"StorageService", "ApproveReplicaDeletions SwapStores", "nothing expires in the replica, and the stores are never swapped"},
 	{"SnapshotService", "ReadSnapshot CompleteSnapshot", "backups are saved only to the backup location"},
 	{"SnapshotService", "RetireSnapshot", "every backup stays restorable"},
 	{"CollectionService", "GiveUpRestore", "every backup stays restorable"},

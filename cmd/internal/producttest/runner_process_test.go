@@ -100,27 +100,38 @@ func runSteps(ctx context.Context, ops []model.Op, log io.Writer) runResult {
 		return runResult{Failure: newRunFailure(err, 0)}
 	}
 	d := newDriver(w)
-	d.scanning = config.Scanner
+	d.scanning, d.layout = config.Scanner, layoutOf(ops)
 	limited := func(work func(context.Context) error) error {
 		ctx, cancel := context.WithTimeout(ctx, stepTimeout)
 		defer cancel()
 		return work(ctx)
 	}
 	steps := 0
-	for ; steps < len(ops) && err == nil; steps++ {
+	next := func(run func(context.Context, model.Op) error) error {
+		op := ops[steps]
+		steps++
 		if log != nil {
-			fmt.Fprintf(log, "step %d: %s\n", steps+1, ops[steps])
+			fmt.Fprintf(log, "step %d: %s\n", steps, op)
 		}
-		err = limited(func(ctx context.Context) error { return d.step(ctx, ops[steps]) })
+		return limited(func(ctx context.Context) error { return run(ctx, op) })
+	}
+	for err == nil && steps < len(ops) && !ops[steps].IsDrill() {
+		err = next(d.step)
 	}
 	if err == nil {
 		err = limited(d.finish)
 	}
-	r := runResult{Accepted: d.model.Accepted, Rejected: d.model.Rejected, Methods: w.Called()}
-	r.Pairs = slices.Collect(maps.Keys(d.model.Pairs()))
 	if err == nil {
 		err = limited(func(ctx context.Context) error { return checkJobs(ctx, w, d.model) })
 	}
+	drill := newDrill(d)
+	for err == nil && steps < len(ops) {
+		err = next(drill.run)
+	}
+	r := runResult{Accepted: d.model.Accepted, Rejected: d.model.Rejected, Methods: w.Called()}
+	r.Pairs = slices.Collect(maps.Keys(d.model.Pairs()))
+	maps.Copy(r.Accepted, drill.inflicted)
+	maps.Copy(r.Rejected, drill.withheld)
 	if err := errors.Join(err, w.Close()); err != nil {
 		r.Failure = newRunFailure(err, steps)
 	}

@@ -24,7 +24,7 @@ import (
 const (
 	// fixedSeeds take about a minute of CPU time. README.md explains how to choose them.
 	fixedSeeds = "1,2,5,10,14,16,17,18,22,23,28,30,31,35,42,51,52,55,64,65,210,10028,10032,10098,10232,20008,20024,20406,20475,20030," +
-		"30151,30443,40053,40278,40410,60057,60170,60202"
+		"30151,30443,40053,40278,40410,60057,60170,60202,70014,70016,70046,70052,70069"
 	stepsPerSeed = 120
 	// coverageSeeds is the number of new seeds from which a search must meet the coverage checks, as the fixed seeds do.
 	coverageSeeds    = 1000
@@ -189,6 +189,10 @@ func (s *seedSearch) printSummary() {
 				table += fmt.Sprintf("  %s %d/%d", k.Name, s.accepted[k.Name], s.rejected[k.Name])
 			}
 		}
+	}
+	table += "\ndrills, inflicted/not promised at first:"
+	for _, kind := range drillKinds() {
+		table += fmt.Sprintf("  %s %d/%d", kind, s.accepted[kind], s.rejected[kind])
 	}
 	s.t.Log(table)
 	s.t.Logf("%d pairs of features touched the same image; %d of %d admin methods were called",

@@ -24,6 +24,7 @@ func backupFeature() Feature {
 			{Name: "restore-backup", Weight: 2, Predict: restoreBackup, Generate: func(g *Gen) Op {
 				return Op{User: Operator, Mode: pick(g, "", "", "latest")}
 			}},
+			{Name: "use-stores", Predict: useStores},
 			{Name: "resume", Weight: 3, Predict: resume, Generate: func(*Gen) Op { return Op{} }},
 		},
 		Intercept: func(s *Site, p *Prediction, op Op) bool {

@@ -17,7 +17,7 @@ type Gen struct {
 	ops     []Op
 }
 
-// Generate returns the setup and the given number of further operations, for a random subset of the features.
+// Generate returns the setup and the given number of further operations, for a random subset of the features. A drill may follow.
 func Generate(seed uint64, steps int) []Op {
 	w := New()
 	g := &Gen{Rand: rand.New(rand.NewPCG(seed, 0)), Site: w.Sites[0], seed: seed, enabled: map[string]bool{}}
@@ -25,6 +25,7 @@ func Generate(seed uint64, steps int) []Op {
 	for _, f := range w.features {
 		g.enabled[f.Name] = seed >= f.FirstSeed && (f.Always || g.chance(share))
 	}
+	g.chooseLayout()
 	var weighted []Kind
 	for _, f := range w.features {
 		if !g.enabled[f.Name] {
@@ -45,7 +46,7 @@ func Generate(seed uint64, steps int) []Op {
 			g.next(k)
 		}
 	}
-	return g.ops
+	return append(g.ops, g.drill(w.Sites[0].layout)...)
 }
 
 // next emits at most one operation. Most are accepted. Most others have a single reason to fail, so that a missing check shows.

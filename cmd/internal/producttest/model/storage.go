@@ -136,7 +136,7 @@ func repairLayer(s *Site, p *Prediction, op Op) {
 		p.Allow(Unrepaired(Unavailable), Unrepaired(NotFound), Unrepaired(Refused))
 		return
 	}
-	if len(s.regions) > 1 { // another region serves the layer
+	if len(s.regions) > 1 || s.layout == WithReplica { // another store serves the layer
 		p.Expect(Repaired, string(OK))
 		return
 	}

@@ -38,7 +38,7 @@ func (s *Site) trackGarbage() {
 	}
 	// The model does not track the layers of backups, of caches, or of uploads that a quota has interrupted.
 	limited := slices.ContainsFunc(Projects, func(project string) bool { return s.quota(project).Layers > 0 })
-	if s.backup != nil || len(s.Caches) > 0 || limited {
+	if s.backup != nil || s.layout != "" || len(s.Caches) > 0 || limited {
 		g.untracked = slices.Clone(layers)
 	}
 }

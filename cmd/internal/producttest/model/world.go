@@ -56,6 +56,7 @@ type Site struct {
 	garbage   garbage
 	backup    *snapshot
 	regions   []string                 // those whose stores are added
+	layout    string                   // empty unless the run has a drill
 	paused    bool                     // after a restore from a backup
 	orphaned  bool                     // restored again before it took ownership of the store
 	linkDown  bool                     // the second site is unreachable

@@ -12,6 +12,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -51,6 +52,7 @@ type Site struct {
 	Dir, StoreDir string
 
 	world          *World
+	secretFile     string
 	process        server.Process
 	public, socket *http.Transport
 	stop           func() error // nil unless the server runs
@@ -59,19 +61,18 @@ type Site struct {
 func (w *World) openSite(ctx context.Context, name string, settings map[string]string) (*Site, error) {
 	dir, host := filepath.Join(w.dir, name), name+".test"
 	address := w.network.AddHost(host).String() + ":443"
-	s := &Site{URL: "https://" + host, Dir: dir, StoreDir: filepath.Join(dir, "store"), world: w}
+	s := &Site{URL: "https://" + host, Dir: dir, StoreDir: filepath.Join(dir, "store"), world: w, secretFile: filepath.Join(dir, "secret")}
 	s.public, s.socket = w.transport("tcp", address), w.transport("unix", filepath.Join(dir, "data", config.SocketName))
 
 	// With GOGC and GOMEMLIMIT, a node does not tune the garbage collector of the process.
 	path := filepath.Join(dir, "config.yml")
 	env := []string{"HOME=" + dir, config.PathVariable + "=" + path, "GOGC=100", "GOMEMLIMIT=off"}
-	for key, value := range settings {
-		value = strings.ReplaceAll(value, "$dir", dir)
-		env = append(env, config.EnvPrefix+strings.ToUpper(strings.ReplaceAll(key, ".", "_"))+"="+value)
-	}
 	s.process = server.Process{
 		Host: config.Host{Env: env, EUID: os.Geteuid(), Name: name}, Release: "simulated", Simulation: w.servers,
 		Exit: func(code int) { panic(fmt.Sprintf("site %s exits with code %d", name, code)) },
+	}
+	for key, value := range settings {
+		s.Set(key, value)
 	}
 	values := map[string]string{
 		"name": name, "dir": dir, "address": address, "url": s.URL, "admin": Admin, "level": "error",
@@ -98,6 +99,31 @@ func (w *World) openSite(ctx context.Context, name string, settings map[string]s
 	return s, nil
 }
 
+// Set overrides a setting for later starts and commands, like an entry of Config.Settings.
+func (s *Site) Set(key, value string) {
+	prefix := config.EnvPrefix + strings.ToUpper(strings.ReplaceAll(key, ".", "_")) + "="
+	env := slices.DeleteFunc(slices.Clone(s.process.Env), func(entry string) bool { return strings.HasPrefix(entry, prefix) })
+	s.process.Env = append(env, prefix+strings.ReplaceAll(value, "$dir", s.Dir))
+}
+
+// MoveSecretToDataDir moves the cluster secret of a stopped site. Restore then loses it, and creates another.
+func (s *Site) MoveSecretToDataDir() error {
+	from := s.secretFile
+	s.secretFile = filepath.Join(s.Dir, "data", "secret")
+	s.Set("cluster.secretfile", s.secretFile)
+	return os.Rename(from, s.secretFile)
+}
+
+// replaceLostSecret creates a new cluster secret unless the site has one.
+func (s *Site) replaceLostSecret() error {
+	if _, err := os.Stat(s.secretFile); !errors.Is(err, os.ErrNotExist) {
+		return err
+	}
+	s.secretFile = filepath.Join(s.Dir, "secret")
+	s.Set("cluster.secretfile", s.secretFile)
+	return s.createSecret()
+}
+
 // transport returns a transport that sends all requests to one address. It keeps idle connections, to save TLS handshakes.
 func (w *World) transport(network, address string) *http.Transport {
 	t := outbound.Transport(func(ctx context.Context, _, _ string) (net.Conn, error) { return w.network.Dial(ctx, network, address) })
@@ -118,7 +144,7 @@ func (s *Site) createSecret() error {
 		return err
 	}
 	s.public.TLSClientConfig = &tls.Config{RootCAs: roots, CurvePreferences: []tls.CurveID{tls.X25519}}
-	return os.WriteFile(filepath.Join(s.Dir, "secret"), []byte(secret+"\n"), 0o600)
+	return os.WriteFile(s.secretFile, []byte(secret+"\n"), 0o600)
 }
 
 // Start starts the server unless it runs, and waits until it is ready. The server runs until Stop.
@@ -198,6 +224,9 @@ func (s *Site) Restore(ctx context.Context, name string, flags ...string) error 
 		return err
 	}
 	if err := os.RemoveAll(filepath.Join(s.Dir, "data")); err != nil {
+		return err
+	}
+	if err := s.replaceLostSecret(); err != nil {
 		return err
 	}
 	args := append([]string{"snapshot", "restore", name}, flags...)
