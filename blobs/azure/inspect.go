@@ -33,7 +33,7 @@ func (s *Store) Inspect(ctx context.Context, uploads time.Duration) ([]s3.Findin
 	var found []s3.Finding
 	addIf := func(condition bool, name string, grave bool, text string) {
 		if condition {
-			found = append(found, s3.Finding{Name: name, Grave: grave, Text: text})
+			found = append(found, s3.Finding{Name: name, Grave: grave, Text: text, RulesUnread: name == "unread"})
 		}
 	}
 	sampled := func(match func(*container.BlobItem) bool) bool { return slices.ContainsFunc(sample.items, match) }

@@ -82,6 +82,7 @@ func ListLineage(ctx context.Context, archive blobs.Archive, clusterID string) (
 			return l, err
 		}
 		index, life := g.recovery()
+		next.Life = cmp.Or(next.Life, end.Life+"."+life) // A damaged file must fail the restore, and not hide the guest.
 		if max(next.WallTime, meta.LifeWallTime(life)) < last.WallTime {
 			continue
 		}
@@ -111,8 +112,8 @@ func (l Lineage) doubt() error {
 	if !l.forked {
 		return nil
 	}
-	return fmt.Errorf("the cluster was recovered later: unless that was a drill, run `pontoon backup restore latest --cluster %s`",
-		l.Later[len(l.Later)-1])
+	return fmt.Errorf("the cluster was recovered later, as %s: unless that was a drill, "+
+		"run `pontoon backup restore latest --cluster ID` with that ID", strings.Join(l.Later, " and as "))
 }
 
 // archiveID returns the ID under which the cluster writes backups now.

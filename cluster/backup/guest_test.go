@@ -59,18 +59,30 @@ func TestBackupsOfAGuestContinueTheClusterAndExpireLater(t *testing.T) {
 
 func TestAGuestThatLacksBackedUpEntriesIsNotRestored(t *testing.T) {
 	withFixture(t, Config{Schedule: "@every 1000h"}, func(w *fixture) {
-		plant := func(index int) {
-			id := fmt.Sprintf("c0%s/%d-%s", GuestSuffix, index, meta.DateLife(meta.GuestLifePrefix, time.Now().UnixNano()))
-			w.check(w.store.Put(t.Context(), snapshotPlace(id, 2, 1000, "a").Folder+manifestName, []byte("{}")))
-		}
-		plant(999)
+		w.plantGuest(999)
 		w.leadWith(crypt.Keys{}, 1, time.Minute)
 		if l := w.lineage(); len(l.Snapshots) != 1 || l.doubt() != nil {
 			t.Errorf("after a drill: %+v", l)
 		}
-		plant(3)
+		w.plantGuest(3)
 		if l := w.lineage(); len(l.Snapshots) != 1 || l.doubt() == nil {
 			t.Errorf("after the recovery of an old disk: %+v", l)
 		}
 	})
+}
+
+func TestADamagedFileDoesNotHideAGuest(t *testing.T) {
+	withFixture(t, Config{Schedule: "@every 1000h"}, func(w *fixture) {
+		w.leadWith(crypt.Keys{}, 1, time.Minute)
+		w.plantGuest(999)
+		if l := w.lineage(); len(l.Snapshots) != 2 {
+			t.Errorf("got %+v", l)
+		}
+	})
+}
+
+// plantGuest stores the damaged snapshot of a guest that was just recovered at an index.
+func (w *fixture) plantGuest(index int) {
+	id := fmt.Sprintf("c0%s/%d-%s", GuestSuffix, index, meta.DateLife(meta.GuestLifePrefix, time.Now().UnixNano()))
+	w.check(w.store.Put(w.t.Context(), snapshotPlace(id, 2, 1000, "a").Folder+manifestName, []byte("{}")))
 }

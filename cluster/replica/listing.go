@@ -31,6 +31,8 @@ type Listing struct {
 	// Reader is set if the store is known to have damaged layers, so that sizes prove nothing. It verifies the content of the layers
 	// that no other store has.
 	Reader *paced.Reader
+	// Needs limits Reader to some layers. By default, it reads all.
+	Needs func(ListedLayer) bool
 	// Err is why the store is not checked. ListCopies sets it if the store fails, and counts no further copies there.
 	Err error
 	// Missing counts the expected layers that are absent, or have the wrong size or content.
@@ -146,11 +148,14 @@ func (s *Listing) count(ctx context.Context, page []ListedLayer) error {
 		listed := s.last.Key == l.Key && s.last.Size == l.Size
 		switch {
 		case !l.IsExpectedIn(s.Region):
-		case s.Reader != nil && l.Found == 0:
+		case s.Reader != nil && l.Found == 0 && (s.Needs == nil || s.Needs(l)):
 			stats.Go(func() error {
 				health.Progress(ctx)
 				fault, err := s.Reader.Check(ctx, s.Store, l.Layer)
-				missing[i] = fault != paced.Intact
+				missing[i] = fault != paced.Intact || err != nil
+				if blobs.IsUnreadable(err) {
+					return nil
+				}
 				return err
 			})
 		case !listed: // The listing may be older than the state.

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"time"
 
@@ -17,6 +18,8 @@ import (
 
 // sampleInterval is how often a node looks for a few recorded layers in each store.
 const sampleInterval = time.Minute
+
+var errNoSource = errors.New("a missing layer cannot be copied again")
 
 var errDiverged = errors.New("it lacks a layer that another node has just verified there, so one of the nodes uses a copy of the store: " +
 	"give all nodes the same bucket or mount, and restart them")
@@ -48,7 +51,12 @@ func (c *contentCheck) step(ctx context.Context) error {
 	}
 	list, err := c.needsListing(ctx, s)
 	if list {
-		c.dropped, err = c.dropMissingCopies(ctx, s, nil)
+		var dropped string
+		dropped, err = c.dropMissingCopies(ctx, s, nil)
+		c.dropped = cmp.Or(dropped, c.dropped)
+	}
+	if errors.Is(err, errNoSource) { // The other store reports its outage, and the scrub finds the layer later.
+		err = nil
 	}
 	if err == nil {
 		c.checked = time.Now()
@@ -119,7 +127,9 @@ func (l regionLayer) isInOtherStore(ctx context.Context, s RegionStore) (_ bool,
 		if err == nil && !absent {
 			return true, nil
 		}
-		unchecked = cmp.Or(unchecked, storeError(other.Region, err))
+		if err != nil {
+			unchecked = fmt.Errorf("%w: %w", errNoSource, storeError(other.Region, err))
+		}
 	}
 	return false, unchecked
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 
 	"github.com/pontoon-registry/pontoon/blobs"
 	"github.com/pontoon-registry/pontoon/cluster"
@@ -95,7 +96,10 @@ func (a *app) replayArchive(ctx context.Context, archive blobs.Archive, r *clust
 		_, _ = fmt.Fprintf(a.err, "warning: the cluster has already continued as incarnation %d, whose changes this recovery omits. "+
 			"To keep them, move the data directory aside and run `pontoon backup restore latest --cluster %s`\n", r.Taken, r.ClusterID)
 	case last.Index > 0 && last.Index <= own.Index:
-		return nil
+		all, err := backup.OpenLog(archive, id, own.Incarnation).Segments(ctx) // The replica may have more.
+		if err == nil && !slices.ContainsFunc(all, func(s backup.Listed) bool { return s.Last > own.Index }) {
+			return nil
+		}
 	}
 	var target backup.Target
 	load := func(store *kv.Store) error {

@@ -2,6 +2,7 @@ package producttest
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -30,7 +31,11 @@ func (d *drill) lose(ctx context.Context, op model.Op) error {
 		promised, err = d.isPromised(ctx, op)
 	}
 	if op.Mode == "remove-region" {
-		d.complete = false // Adding the region cancels an unfinished removal.
+		d.complete = false
+		res, listErr := d.regions().ListRegions(ctx, &adminv1.ListRegionsRequest{})
+		if listErr != nil || slices.ContainsFunc(res.GetStores(), func(s *adminv1.RegionStore) bool { return s.GetState() == "draining" }) {
+			return errors.Join(fmt.Errorf("an accepted removal has not finished: %v", res), listErr)
+		}
 	}
 	if err != nil || !promised {
 		return err

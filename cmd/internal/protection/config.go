@@ -74,7 +74,7 @@ type Site struct {
 // Placement says which storage a site shares, and would be lost with.
 type Placement struct {
 	OnDataDisk, BackupsOnDataDisk, WithOtherStore bool
-	// RulesUnread is true if the lifecycle rules of a bucket could not be read.
+	// RulesUnread is true if the lifecycle rules of a bucket could not be read, or it could not be compared with another.
 	RulesUnread bool
 }
 

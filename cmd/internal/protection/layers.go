@@ -67,10 +67,10 @@ func (j *Job) verifyLayers(ctx context.Context, a *attempt) error {
 	if bad == nil {
 		return err
 	}
-	a.result.Suspect = bad.Digest.Bytes()
 	if errors.Is(err, blobs.ErrUnavailable) {
 		return err
 	}
+	a.result.Suspect = bad.Digest.Bytes()
 	return errors.Join(err, j.repairLayers(ctx, a, bad))
 }
 

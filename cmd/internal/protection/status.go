@@ -137,7 +137,7 @@ func (j *Job) evaluateRegions(ctx context.Context, f facts, problems *[]string) 
 		case !result.GetSurvivable():
 			layers = worse(layers, result)
 			failed++
-		case row.GetState() == metav1.RegionStoreState_REGION_STORE_STATE_FILLED && !row.GetScanning():
+		case row.GetState() == metav1.RegionStoreState_REGION_STORE_STATE_FILLED && !row.GetScanning() && row.GetBacklog() == 0:
 			filled = true
 			complete = complete || row.GetPending().GetBlobs() == 0
 		}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 
+	"github.com/pontoon-registry/pontoon/blobs"
 	"github.com/pontoon-registry/pontoon/cluster/owner"
 	"github.com/pontoon-registry/pontoon/cmd/config"
 	"github.com/pontoon-registry/pontoon/cmd/internal/bucket"
@@ -46,26 +47,30 @@ func (r *registry) inspectPrimary(ctx context.Context, i int) (p protection.Plac
 func (r *registry) inspectReplica(ctx context.Context, i int) (p protection.Placement, err error) {
 	p.OnDataDisk = r.storeConfig(1 - i).SameFileSystem(r.cfg.Cluster.DataDir)
 	p.WithOtherStore, err = r.sharesStorage(ctx, r.storeConfig(1-i), r.storeConfig(i))
-	if err != nil {
-		return p, err
-	}
+	p.RulesUnread = err != nil
 	return r.checkRules(ctx, r.roles.stores[1-i].bucket, p)
 }
 
 // inspectRegion implements Site.Inspect for a regional store.
 func (r *registry) inspectRegion(ctx context.Context, region string) (p protection.Placement, err error) {
+	p.WithOtherStore, err = r.regionSharesStorage(ctx, region)
+	p.RulesUnread = err != nil
+	return r.checkRules(ctx, r.regionStores[region].bucket, p)
+}
+
+// regionSharesStorage reports whether a region's store is in the bucket or file system of another.
+func (r *registry) regionSharesStorage(ctx context.Context, region string) (bool, error) {
 	own, _ := r.cfg.Region(region)
 	for _, s := range r.regionalStores(ctx) {
 		other, configured := r.cfg.Region(s.Region)
-		if p.WithOtherStore || !configured || s.Region == region || other.Storage.Filesystem.Shared {
+		if !configured || s.Region == region || other.Storage.Filesystem.Shared {
 			continue
 		}
-		p.WithOtherStore, err = r.sharesStorage(ctx, own.Storage, other.Storage)
-		if err != nil {
-			return p, err
+		if shared, err := r.sharesStorage(ctx, own.Storage, other.Storage); shared || err != nil {
+			return shared, err
 		}
 	}
-	return r.checkRules(ctx, r.regionStores[region].bucket, p)
+	return false, nil
 }
 
 // sharesStorage reports whether c is in the bucket or file system of other, which has the cluster's ownership marker.
@@ -82,5 +87,9 @@ func (r *registry) sharesStorage(ctx context.Context, c, other config.StorageCon
 		return false, err
 	}
 	defer func() { _ = b.Close() }() // Nothing was written.
-	return owner.MarkIn(b.Driver, r.log).Holds(ctx, r.node.ClusterID()) == nil, nil
+	err = owner.MarkIn(b.Driver, r.log).Holds(ctx, r.node.ClusterID())
+	if errors.Is(err, blobs.ErrUnavailable) {
+		return false, err
+	}
+	return err == nil, context.Cause(ctx)
 }

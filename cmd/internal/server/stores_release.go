@@ -1,7 +1,6 @@
 package server
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -21,15 +20,15 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// listRemaining lists the cluster's own stores before a copy is released, and calls uncopied for each layer that none of them has.
+// listRemaining lists the cluster's own stores before a copy is released, and calls uncopied for each needed layer that none has.
 // It lists only the stores that remains selects. A store that cannot be listed has no copies.
 func (r *registry) listRemaining(
-	ctx context.Context, remains func(listedStore) bool, uncopied func(replica.ListedLayer) error,
+	ctx context.Context, remains func(listedStore) bool, needs func(replica.ListedLayer) bool, uncopied func(replica.ListedLayer) error,
 ) ([]string, error) {
 	stores := slices.DeleteFunc(r.allStores(ctx), func(s listedStore) bool { return s.role == roleImported || !remains(s) })
 	var listings []*replica.Listing
 	for _, s := range stores {
-		listing := &replica.Listing{Store: s.store.blobs, Region: s.region, Err: s.admit(ctx)}
+		listing := &replica.Listing{Store: s.store.blobs, Region: s.region, Needs: needs, Err: s.admit(ctx)}
 		if r.hasBadLayers(ctx, s) {
 			listing.Reader = paced.NewReader(r.cfg.Scrub.Bandwidth)
 		}
@@ -41,7 +40,7 @@ func (r *registry) listRemaining(
 		checked += int64(len(page))
 		r.listedLayers.Add(int64(len(page)))
 		for _, l := range page {
-			if l.Found > 0 {
+			if l.Found > 0 || !needs(l) {
 				continue
 			}
 			if err := uncopied(l); err != nil {
@@ -83,13 +82,20 @@ func (r *registry) regionHasBadLayers(ctx context.Context, region string) bool {
 // OnlyInRegion implements admin.Inventory.
 func (r *registry) OnlyInRegion(ctx context.Context, region string, visit func(meta.Digest, int64) error) ([]string, error) {
 	isOther := func(s listedStore) bool { return s.region != region }
-	return r.listRemaining(ctx, isOther, func(l replica.ListedLayer) error {
+	isInRegion := func(l replica.ListedLayer) bool { return l.IsExpectedIn(region) }
+	warnings, err := r.listRemaining(ctx, isOther, isInRegion, func(l replica.ListedLayer) error {
 		d, err := meta.ParseDigest(l.Digest)
-		if err != nil || !l.IsExpectedIn(region) {
+		if err != nil {
 			return err
 		}
 		return visit(d, l.Size)
 	})
+	if own, _ := r.cfg.Region(region); own.Storage.IsBucket() && r.CanReadRegion(ctx, region) {
+		if shared, _ := r.regionSharesStorage(ctx, region); shared { // The verification reports an error.
+			warnings = append(warnings, "the store of another region is in the same bucket: do NOT delete the bucket")
+		}
+	}
+	return warnings, err
 }
 
 // CanReadRegion implements admin.Inventory.
@@ -100,18 +106,18 @@ func (r *registry) CanReadRegion(ctx context.Context, region string) bool {
 // CheckMigrated implements admin.Inventory.
 func (r *registry) CheckMigrated(ctx context.Context, name string) error {
 	servesPulls := func(s listedStore) bool { return s.role != roleReplica }
-	warnings, err := r.listRemaining(ctx, servesPulls, func(l replica.ListedLayer) error {
+	isInOldStore := func(l replica.ListedLayer) bool {
 		algorithm, hex, _ := strings.Cut(l.Digest, ":")
 		key := blobs.OldFolder + "blobs/" + algorithm + "/" + hex[:2] + "/" + hex + "/data"
 		err := r.ledger.View(ctx, meta.Read{Local: true}, func(v *meta.View) error {
 			_, err := v.Object(name, key)
 			return err
 		})
-		if meta.KindOf(err) == metav1.Kind_KIND_UNKNOWN { // The layer was not imported, or its old object is deleted.
-			return nil
-		}
-		return cmp.Or(err, fmt.Errorf("the migrated layer %s was not found in the cluster's own storage: restore it there, "+
-			"or run `pontoon gc verify --mark-lost` and push its images again from the old registry", l.Digest))
+		return meta.KindOf(err) != metav1.Kind_KIND_UNKNOWN
+	}
+	warnings, err := r.listRemaining(ctx, servesPulls, isInOldStore, func(l replica.ListedLayer) error {
+		return fmt.Errorf("the migrated layer %s was not found in the cluster's own storage: restore it there, "+
+			"or run `pontoon gc verify --mark-lost` and push its images again from the old registry", l.Digest)
 	})
 	return withWarnings(err, warnings)
 }
@@ -120,10 +126,8 @@ func (r *registry) CheckMigrated(ctx context.Context, name string) error {
 // may be the last that can be restored completely.
 func (r *registry) checkPrunable(ctx context.Context) ([]string, error) {
 	all := func(listedStore) bool { return true }
-	warnings, err := r.listRemaining(ctx, all, func(l replica.ListedLayer) error {
-		if l.Lost {
-			return nil
-		}
+	isNotLost := func(l replica.ListedLayer) bool { return !l.Lost }
+	warnings, err := r.listRemaining(ctx, all, isNotLost, func(l replica.ListedLayer) error {
 		return fmt.Errorf("layer %s was found in neither store, so the replica's older data may be needed: "+
 			"repair the primary store, or accept the loss with `pontoon gc verify --mark-lost`", l.Digest)
 	})
