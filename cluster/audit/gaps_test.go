@@ -151,6 +151,6 @@ func TestOnlyAFailingTaskIsAProblemOfTheJob(t *testing.T) {
 		problems := make(chan string, 1)
 		time.AfterFunc(4*time.Minute, func() { problems <- fmt.Sprint(jobs.Status(ctx)[0].Problems) })
 		check(jobs.Run(ctx, "audit", false, trail.Run))
-		f.wantMatch(<-problems, `\[\{the audit log cannot send to syslog: broken \}\]`)
+		f.wantMatch(<-problems, `\[\{the audit log cannot send to syslog: broken  audit-receiver audit\}\]`)
 	})
 }

@@ -17,6 +17,8 @@ type soloNode struct{ *meta.Solo }
 
 func (soloNode) ID() string { return "follower" }
 
+func (soloNode) SetComparing(bool) {}
+
 func (n soloNode) State() (uint64, []byte) { return n.Solo.State().Hash() }
 
 func (soloNode) Entries(uint64, int64) ([]meta.LogEntry, []byte, error) { return nil, nil, nil }
