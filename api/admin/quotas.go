@@ -91,32 +91,34 @@ func projectQuotaOf(s meta.Standing) *adminv1.ProjectQuota {
 	}
 }
 
-// lifecycleAdvice returns the status warnings about freezes, imported stores, a paused cluster, the trash, retention and
+// lifecycleNotices returns the status warnings about freezes, imported stores, a paused cluster, the trash, retention and
 // quotas.
-func lifecycleAdvice(v *meta.View) (out []string, err error) {
+func lifecycleNotices(v *meta.View) ([]*adminv1.Notice, error) {
 	system, err := v.System()
 	if err != nil {
 		return nil, err
 	}
-	if out, err = freezeAdvice(v); err != nil {
+	texts, err := freezeAdvice(v)
+	if err != nil {
 		return nil, err
 	}
 	adopted, err := storeAdvice(v)
 	if err != nil {
 		return nil, err
 	}
-	out = append(out, adopted...)
-	out = append(out, pauseAdvice(v)...)
+	texts = append(texts, adopted...)
+	texts = append(texts, pauseAdvice(v)...)
 	if system.GetSettings().GetTrash().GetIsDefault() && !system.GetFoundedWithTrash() {
-		out = append(out, "deleted images cannot be restored, because an upgraded cluster has no trash by default: "+
+		texts = append(texts, "deleted images cannot be restored, because an upgraded cluster has no trash by default: "+
 			"set trash.keep to 14d, or to 0 to run without a trash")
 	}
 	if len(system.GetUnmetered()) > 0 {
-		out = append(out, "project sizes are being measured: until that finishes, quotas only warn")
+		texts = append(texts, "project sizes are being measured: until that finishes, quotas only warn")
 	}
+	out := plainNotices(texts)
 	now, err := v.Retention()
 	if waiting := now.Waiting(func(string) bool { return true }); waiting != "" {
-		out = append(out, waiting)
+		out = append(out, newNotice(waiting, "", "retention-waiting"))
 	}
 	for after, more := "", true; more && err == nil; {
 		var page []meta.Standing
@@ -124,7 +126,7 @@ func lifecycleAdvice(v *meta.View) (out []string, err error) {
 		for _, s := range page {
 			after = s.Project
 			if s.Warning() != "" && len(out) < maxNamesInMessage {
-				out = append(out, s.Warning())
+				out = append(out, newNotice(s.Warning(), ""))
 			}
 		}
 	}

@@ -8,18 +8,21 @@ import (
 	"time"
 
 	"github.com/pontoon-registry/pontoon/meta"
+	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// scanAdvice returns the reasons why images are not scanned, or not scanned properly.
-func scanAdvice(v *meta.View) ([]string, error) {
+// scanNotices returns the reasons why images are not scanned, or not scanned properly.
+func scanNotices(v *meta.View) ([]*adminv1.Notice, error) {
 	out, readErr := verdictAdvice(v)
 	scanners, err := v.Scanners()
 	for _, s := range scanners {
-		for _, text := range append([]string{s.GetWarning()}, s.GetFailures()...) {
-			if text != "" {
-				out = append(out, "scanner "+s.GetName()+": "+text)
-			}
+		prefix := "scanner " + s.GetName() + ": "
+		if s.GetWarning() != "" {
+			out = append(out, newNotice(prefix+s.GetWarning(), "scanner/"+s.GetName(), "scanner-warning"))
+		}
+		for _, text := range s.GetFailures() {
+			out = append(out, newNotice(prefix+text, ""))
 		}
 	}
 	return out, cmp.Or(readErr, err)

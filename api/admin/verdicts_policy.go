@@ -181,15 +181,15 @@ func noScannerWarning(g *metav1.Gate) string {
 }
 
 // verdictAdvice returns the status warnings about gates without a scanner, unavailable scanners and outdated databases.
-func verdictAdvice(v *meta.View) (out []string, err error) {
+func verdictAdvice(v *meta.View) (out []*adminv1.Notice, err error) {
 	gates, readErr := v.UnwatchedGates()
 	for _, gate := range gates[:min(len(gates), maxNamesInMessage)] {
-		out = append(out, noScannerWarning(gate))
+		out = append(out, newNotice(noScannerWarning(gate), ""))
 	}
 	scanners, err := v.Scanners()
 	for _, s := range scanners {
 		if problem := meta.ScannerProblem(s, time.Now().UnixNano()); problem != "" {
-			out = append(out, problem)
+			out = append(out, newNotice(problem, "scanner/"+s.GetName(), "scanner"))
 		}
 	}
 	return out, cmp.Or(readErr, err)

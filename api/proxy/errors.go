@@ -14,6 +14,8 @@ import (
 	"github.com/pontoon-registry/pontoon/blobs"
 	"github.com/pontoon-registry/pontoon/blobs/remote"
 	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/health"
+	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
@@ -199,14 +201,15 @@ func (p *Proxy) Trouble(pattern string) string {
 	return fmt.Sprintf("its upstream has failed for %s: %v", time.Since(failure.since).Round(time.Second), failure.err)
 }
 
-// upstreamErrors returns an error for each proxy that has Trouble.
-func (p *Proxy) upstreamErrors(all []*metav1.Proxy) (errs []error) {
+// upstreamNotices returns a notice for each proxy that has Trouble.
+func (p *Proxy) upstreamNotices(all []*metav1.Proxy) (out []*adminv1.Notice) {
 	for _, proxy := range all {
 		if text := p.Trouble(proxy.GetRepositories()); text != "" {
-			errs = append(errs, fmt.Errorf("cache %s: %s", proxy.GetRepositories(), text))
+			origin := &adminv1.ProblemOrigin{Ids: []string{"proxy-fetch"}, Resource: "cache/" + proxy.GetRepositories()}
+			out = append(out, &adminv1.Notice{Text: "cache " + proxy.GetRepositories() + ": " + text, Origin: origin})
 		}
 	}
-	return errs
+	return out
 }
 
 // checkUpstreams returns the errors of the upstreams that are failing for this node.
@@ -216,15 +219,26 @@ func (p *Proxy) checkUpstreams(ctx context.Context) error {
 		all, err = v.Proxies().All()
 		return err
 	})
-	return errors.Join(p.upstreamErrors(all)...)
+	var errs []error
+	for _, n := range p.upstreamNotices(all) {
+		errs = append(errs, health.Identify(errors.New(n.GetText()), "", n.GetOrigin().GetResource()))
+	}
+	return errors.Join(errs...)
 }
 
 // Advice returns a sentence about each proxy problem, for this node's status.
 func (p *Proxy) Advice(v *meta.View) (out []string, err error) {
-	all, err := v.Proxies().All()
-	for _, problem := range p.upstreamErrors(all) {
-		out = append(out, problem.Error())
+	notices, err := p.Notices(v)
+	for _, n := range notices {
+		out = append(out, n.GetText())
 	}
+	return out, err
+}
+
+// Notices returns the sentences of Advice with their origins.
+func (p *Proxy) Notices(v *meta.View) ([]*adminv1.Notice, error) {
+	all, err := v.Proxies().All()
+	out := p.upstreamNotices(all)
 	current := findConfigured(all)
 	if change := reconcileCommand(p.cfg.Configured, current); p.cfg.Configured != nil && change != nil {
 		_, cause := v.Try(change)
@@ -235,7 +249,7 @@ func (p *Proxy) Advice(v *meta.View) (out []string, err error) {
 		if current != nil {
 			problem = "this node's proxy section is not in effect, and the cache runs with other settings"
 		}
-		out = append(out, fmt.Sprintf("%s: %v", problem, cause))
+		out = append(out, &adminv1.Notice{Text: fmt.Sprintf("%s: %v", problem, cause), Origin: &adminv1.ProblemOrigin{}})
 	}
 	return out, err
 }

@@ -14,6 +14,8 @@ type JobProblem struct {
 	Jobs, Nodes     []string
 	// Resource and Procedure are set for a cause, which stands for the secondary problems of its resource.
 	ID, Resource, Procedure string
+	// sources omits the consequences of a cause.
+	sources []problemSource
 }
 
 // JobProblems returns each cause once, followed by the other problems, which are merged if their messages are equal.
@@ -27,6 +29,9 @@ func JobProblems(jobs []*adminv1.JobHealth) []JobProblem {
 			if i < 0 {
 				i = len(out)
 				out = append(out, JobProblem{Message: p.GetMessage(), ID: p.GetId()})
+			}
+			if p.GetId() == out[i].ID || p.GetMessage() == out[i].Message {
+				out[i].sources = append(out[i].sources, sourceOf(job, p))
 			}
 			out[i].Jobs = appendNew(out[i].Jobs, job.GetName())
 			out[i].Nodes = appendNew(out[i].Nodes, job.GetNode())
@@ -64,15 +69,20 @@ func appendNew(list []string, s string) []string {
 }
 
 // Repeats reports whether the problem and text, which comes from a health check or a notice, describe the same error.
-// It is for texts without a resource, such as those of an earlier release.
+// It is for nodes with an earlier release; see MatchProblems.
 func (p JobProblem) Repeats(text string) bool {
 	text = strings.ReplaceAll(text, "\n", "; ")
 	return text != "" && (strings.Contains(text, p.Message) || strings.Contains(p.Message, text))
 }
 
-// WithJobProblems returns lines with a "problem" line for each problem of the jobs, followed by a "fix" line with its advice.
-// Causes come first. A "problem" or "advice" line that already describes a problem becomes that problem's line.
-func WithJobProblems(lines Lines, jobs []*adminv1.JobHealth) (out Lines) {
+// WithJobProblems is MergeJobProblems for lines of unknown origin.
+func WithJobProblems(lines Lines, jobs []*adminv1.JobHealth) Lines {
+	return MergeJobProblems(lines, nil, jobs)
+}
+
+// MergeJobProblems returns lines with a "problem" line for each problem of the jobs, followed by a "fix" line with its advice.
+// Causes come first. A "problem" or "advice" line is merged with the problems that it matches. notices has the origins of the lines.
+func MergeJobProblems(lines Lines, notices []*adminv1.Notice, jobs []*adminv1.JobHealth) (out Lines) {
 	problems := JobProblems(jobs)
 	shown := make([]bool, len(problems))
 	firstProblem := slices.IndexFunc(lines, func(l Line) bool { return l.Name == "problem" || l.Name == "advice" })
@@ -88,13 +98,16 @@ func WithJobProblems(lines Lines, jobs []*adminv1.JobHealth) (out Lines) {
 		}
 	}
 	for _, line := range lines[firstProblem:] {
+		if line.Name != "problem" && line.Name != "advice" {
+			out = append(out, line)
+			continue
+		}
 		var same []JobProblem
 		repeated := false
-		for i, p := range problems {
-			if (line.Name != "problem" && line.Name != "advice") || !p.Repeats(line.Text) {
-				continue
-			}
-			repeated = repeated || p.Procedure != "" || strings.Contains(p.Message, line.Text)
+		for _, i := range MatchProblems(problems, line.Text, OriginOf(line.Text, notices)) {
+			p := problems[i]
+			addsContext := line.Text != p.Message && strings.Contains(line.Text, p.Message)
+			repeated = repeated || p.Procedure != "" || !addsContext
 			if !shown[i] && !repeated {
 				shown[i] = true
 				same = append(same, p)

@@ -3,6 +3,7 @@ package words
 import (
 	"slices"
 	"testing"
+	"time"
 
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 )
@@ -34,5 +35,34 @@ func TestJobsWithTheSameProblemKeepTheirAdvice(t *testing.T) {
 	})
 	if len(got) != 1 || got[0].Advice != "check the store; check the receiver" {
 		t.Errorf("got %q", got)
+	}
+}
+
+func TestANoticeIsMergedByOrigin(t *testing.T) {
+	type origin = adminv1.ProblemOrigin
+	const message, later, part = "denied, request ID 1", "denied, request ID 2", "denied"
+	ids := []string{"webhooks"}
+	for name, c := range map[string]struct {
+		id, text string
+		origin   *origin
+		merged   bool
+	}{
+		"another request ID":     {"webhooks", later, &origin{Ids: ids, Resource: "webhook/a"}, true},
+		"another resource":       {"webhooks", part, &origin{Ids: ids, Resource: "webhook/b"}, false},
+		"another node":           {"webhooks", part, &origin{Ids: ids, Node: "b"}, false},
+		"no job reports it":      {"webhooks", part, &origin{}, false},
+		"an identical text":      {"webhooks", message, &origin{}, true},
+		"an older node's notice": {"webhooks", part, nil, true},
+		"an older node's job":    {"", part, &origin{Ids: ids}, true},
+	} {
+		problem := &adminv1.JobProblem{Id: c.id, Resource: "webhook/a", Message: message}
+		got := Status(&adminv1.GetStatusResponse{
+			Advice: []string{c.text}, Notices: []*adminv1.Notice{{Text: c.text, Origin: c.origin}},
+			Jobs: []*adminv1.JobHealth{{Name: "webhooks", Node: "a", Problems: []*adminv1.JobProblem{problem}}},
+		}, time.Time{}, nil)
+		merged := !slices.Contains(got, Line{"advice", c.text})
+		if merged != c.merged || !slices.Contains(got, Line{"problem", message + " (job webhooks on a)"}) {
+			t.Errorf("%s: got %q, want merged: %v", name, got, c.merged)
+		}
 	}
 }

@@ -53,12 +53,20 @@ func Status(s *adminv1.GetStatusResponse, now time.Time, formatTime When) (out L
 	for _, advice := range s.GetAdvice() {
 		out.add("advice", "%s", advice)
 	}
-	for _, check := range n.GetChecks() {
-		if !check.GetOk() && check.GetResource() == "" {
-			out.add("problem", "%s: %s", check.GetName(), check.GetDetail())
+	problems := append(failedChecks(n), storeProblems(s)...)
+	for _, p := range problems {
+		out.add("problem", "%s", p.GetText())
+	}
+	return MergeJobProblems(out, append(problems, s.GetNotices()...), s.GetJobs())
+}
+
+func failedChecks(n *adminv1.NodeStatus) (out []*adminv1.Notice) {
+	for _, c := range n.GetChecks() {
+		if !c.GetOk() && c.GetResource() == "" {
+			out = append(out, &adminv1.Notice{Text: c.GetName() + ": " + c.GetDetail(), Origin: CheckOrigin(n.GetName(), c.GetName())})
 		}
 	}
-	return WithJobProblems(append(out, storeProblems(s)...), s.GetJobs())
+	return out
 }
 
 func garbageStatus(s *adminv1.StoreStatus, formatTime When) (out Lines) {
@@ -73,17 +81,19 @@ func garbageStatus(s *adminv1.StoreStatus, formatTime When) (out Lines) {
 	return out
 }
 
-func storeProblems(status *adminv1.GetStatusResponse) (out Lines) {
+func storeProblems(status *adminv1.GetStatusResponse) (out []*adminv1.Notice) {
 	s := status.GetStore()
 	explained := slices.ContainsFunc(causesOf(status.GetJobs()), func(p JobProblem) bool {
 		return p.Resource == "store" || p.Resource == "cluster" || strings.HasPrefix(p.Resource, "region/")
 	})
 	if s.GetKnown() && !s.GetOwned() && !explained {
-		out.add("problem", "garbage collection is stopped: %s", s.GetProblem())
+		text := "garbage collection is stopped: " + s.GetProblem()
+		out = append(out, &adminv1.Notice{Text: text, Origin: OwnerOrigin(status.GetNode().GetName())})
 	}
 	named := slices.ContainsFunc(JobProblems(status.GetJobs()), func(p JobProblem) bool { return p.ID == "bucket-settings" })
 	if n := s.GetFindings(); n > 0 && !named {
-		out.add("problem", "%d bucket settings conflict with the registry: see `pontoon gc status`", n)
+		text := fmt.Sprintf("%d bucket settings conflict with the registry: see `pontoon gc status`", n)
+		out = append(out, &adminv1.Notice{Text: text, Origin: &adminv1.ProblemOrigin{}})
 	}
 	return out
 }

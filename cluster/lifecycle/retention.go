@@ -163,7 +163,7 @@ func (k Keeper) checkWaiting(ctx context.Context) error {
 		}
 		rules, err := v.Retention()
 		if waiting := rules.Waiting(func(string) bool { return true }); waiting != "" {
-			return errors.New(waiting)
+			return health.Identify(errors.New(waiting), "retention-waiting", "")
 		}
 		return err
 	})

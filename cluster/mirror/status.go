@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/pontoon-registry/pontoon/cluster/internal/notice"
 	"github.com/pontoon-registry/pontoon/cluster/schedule"
 	"github.com/pontoon-registry/pontoon/meta"
 	"github.com/pontoon-registry/pontoon/meta/field"
@@ -115,25 +116,27 @@ func (m *Mirrors) describe(v *meta.View, row *metav1.Mirror, countAll bool) (out
 }
 
 // Advice returns a message for each mirror that needs the operator's attention. Beyond ten, it summarizes the rest.
-func (m *Mirrors) Advice(v *meta.View) (out []string, err error) {
+func (m *Mirrors) Advice(v *meta.View) ([]string, error) {
+	notices, err := m.Notices(v)
+	return notice.Texts(notices), err
+}
+
+// Notices returns the messages of Advice with their origins.
+func (m *Mirrors) Notices(v *meta.View) (out []*adminv1.Notice, err error) {
 	return m.advice(v, func(*adminv1.Mirror) bool { return true })
 }
 
 // problems returns the advice for the mirrors that fail. A mirror that is paused, or only behind, is no problem.
 func (m *Mirrors) problems(ctx context.Context) error {
 	return m.view(ctx, meta.Read{Local: true}, func(v *meta.View) error {
-		messages, err := m.advice(v, func(d *adminv1.Mirror) bool {
+		notices, err := m.advice(v, func(d *adminv1.Mirror) bool {
 			return d.GetState() != statePaused && (d.GetState() != stateActive || d.GetFailed() > 0)
 		})
-		errs := []error{err}
-		for _, message := range messages {
-			errs = append(errs, errors.New(message))
-		}
-		return errors.Join(errs...)
+		return errors.Join(err, notice.Problems(notices...))
 	})
 }
 
-func (m *Mirrors) advice(v *meta.View, include func(*adminv1.Mirror) bool) (out []string, err error) {
+func (m *Mirrors) advice(v *meta.View, include func(*adminv1.Mirror) bool) (out []*adminv1.Notice, err error) {
 	rows, err := v.Mirrors().All()
 	for _, row := range rows {
 		d, err := m.describe(v, row, false)
@@ -154,11 +157,13 @@ func (m *Mirrors) advice(v *meta.View, include func(*adminv1.Mirror) bool) (out 
 			parts = append(parts, "is "+d.GetState()+": "+d.GetReason())
 		}
 		if len(parts) > 0 && include(d) {
-			out = append(out, "replication rule "+d.GetName()+" "+strings.Join(parts, "; it "))
+			text := "replication rule " + d.GetName() + " " + strings.Join(parts, "; it ")
+			out = append(out, notice.New(text, "mirrors", "replication/"+d.GetName()))
 		}
 	}
 	if more := len(out) - maxAdvice; more > 0 {
-		out = append(out[:maxAdvice], fmt.Sprintf("more replication rules need attention (%d): see `pontoon replication list`", more))
+		text := fmt.Sprintf("more replication rules need attention (%d): see `pontoon replication list`", more)
+		out = append(out[:maxAdvice], notice.Plain(text))
 	}
 	return out, err
 }

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/pontoon-registry/pontoon/cluster/internal/notice"
 	"github.com/pontoon-registry/pontoon/cluster/payload"
 	"github.com/pontoon-registry/pontoon/meta"
 	"github.com/pontoon-registry/pontoon/meta/field"
@@ -104,20 +105,30 @@ func (n *Notifier) Describe(v *meta.View, row *metav1.Webhook) *adminv1.Webhook 
 }
 
 // Advice returns a message for each webhook that needs the operator's attention. Beyond ten, it summarizes the rest.
-func (n *Notifier) Advice(v *meta.View) (out []string, err error) {
+func (n *Notifier) Advice(v *meta.View) ([]string, error) {
+	notices, err := n.Notices(v)
+	return notice.Texts(notices), err
+}
+
+// Notices returns the messages of Advice with their origins.
+func (n *Notifier) Notices(v *meta.View) (out []*adminv1.Notice, err error) {
 	if err := v.Webhooks().Possible(); err != nil && len(n.cfg.Endpoints) > 0 {
-		return []string{"notifications are not sent yet: " + err.Error()}, nil
+		return []*adminv1.Notice{notice.Plain("notifications are not sent yet: " + err.Error())}, nil
 	}
 	rows, err := v.Webhooks().All()
 	for _, row := range rows {
 		if text := describeProblem(n.Describe(v, row)); text != "" {
-			out = append(out, text)
+			out = append(out, webhookNotice(row.GetName(), text))
 		}
 	}
 	if more := len(out) - maxAdvice; more > 0 {
-		out = append(out[:maxAdvice], fmt.Sprintf(moreProblems, more))
+		out = append(out[:maxAdvice], notice.Plain(fmt.Sprintf(moreProblems, more)))
 	}
 	return out, err
+}
+
+func webhookNotice(name, text string) *adminv1.Notice {
+	return notice.New(text, "webhooks", "webhook/"+name)
 }
 
 // describeProblem returns why a webhook needs the operator's attention, or "".

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/pontoon-registry/pontoon/cluster/internal/notice"
 	"github.com/pontoon-registry/pontoon/meta"
 	"github.com/pontoon-registry/pontoon/meta/health"
 )
@@ -25,7 +26,7 @@ func (n *Notifier) checkWebhooks(ctx context.Context) error {
 			lasting := !justFailed || w.GetSetAside() > 0 || w.GetLag().AsDuration() >= lagThreshold
 			if text := describeProblem(w); text != "" && lasting && !v.Webhooks().Paused(row) {
 				advice := fmt.Sprintf("check the receiver, and see the recent deliveries with `pontoon webhook show %s`", row.GetName())
-				problems = append(problems, health.Advise(errors.New(text), advice))
+				problems = append(problems, health.Advise(notice.Problems(webhookNotice(row.GetName(), text)), advice))
 			}
 		}
 		return errors.Join(err, joinProblems(problems))

@@ -16,6 +16,7 @@ import (
 
 	"github.com/pontoon-registry/pontoon/blobs/pemfile"
 	"github.com/pontoon-registry/pontoon/blobs/remote"
+	"github.com/pontoon-registry/pontoon/cluster/internal/notice"
 	"github.com/pontoon-registry/pontoon/meta"
 	"github.com/pontoon-registry/pontoon/meta/field"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
@@ -197,7 +198,22 @@ func explain(row *metav1.Remote, err error) string {
 
 // Problem returns the reason why this node cannot use a remote or will soon be unable to, or "" if there is none.
 func (r *Remotes) Problem(row *metav1.Remote) string {
-	return cmp.Or(r.lockedProblem(row), r.renewalProblem(row), expiryProblem(row))
+	return r.noticeOf(row).GetText()
+}
+
+// noticeOf returns the Problem of a remote, or nil. Each kind has its own ID, because nodes can have different problems.
+func (r *Remotes) noticeOf(row *metav1.Remote) *adminv1.Notice {
+	resource := "remote/" + row.GetName()
+	if text := r.lockedProblem(row); text != "" {
+		return notice.New(text, "remote-locked", resource)
+	}
+	if text := r.renewalProblem(row); text != "" {
+		return notice.New(text, "remote-renewal", resource)
+	}
+	if text := expiryProblem(row); text != "" {
+		return notice.New(text, "remote-expiry", resource)
+	}
+	return nil
 }
 
 // lockedProblem describes a password or client key that this node cannot decrypt, or returns "".
@@ -222,19 +238,34 @@ func problems(v *meta.View, describe func(*metav1.Remote) string) (out []string)
 
 // Advice returns a message for each remote that needs the operator's attention. Beyond ten, it summarizes the rest.
 func (r *Remotes) Advice(v *meta.View) []string {
-	out := problems(v, r.Problem)
-	if more := len(out) - maxAdvice; more > 0 {
-		out = append(out[:maxAdvice], fmt.Sprintf("more remotes need attention (%d): see `pontoon remote list`", more))
+	notices, _ := r.Notices(v) // The node's health checks report an unreadable state.
+	return notice.Texts(notices)
+}
+
+// Notices returns the messages of Advice with their origins.
+func (r *Remotes) Notices(v *meta.View) (out []*adminv1.Notice, err error) {
+	rows, err := v.Remotes()
+	for _, row := range rows {
+		if n := r.noticeOf(row); n != nil {
+			out = append(out, n)
+		}
 	}
-	return out
+	if more := len(out) - maxAdvice; more > 0 {
+		text := fmt.Sprintf("more remotes need attention (%d): see `pontoon remote list`", more)
+		out = append(out[:maxAdvice], notice.Plain(text))
+	}
+	return out, err
 }
 
 // Warnings returns the Advice for the local state.
-func (r *Remotes) Warnings() (out []string) {
+func (r *Remotes) Warnings() []string { return notice.Texts(r.LocalNotices()) }
+
+// LocalNotices returns the Notices for the local state.
+func (r *Remotes) LocalNotices() (out []*adminv1.Notice) {
 	// Health checks report errors.
-	_ = r.view(context.Background(), meta.Read{Local: true}, func(v *meta.View) error {
-		out = r.Advice(v)
-		return nil
+	_ = r.view(context.Background(), meta.Read{Local: true}, func(v *meta.View) (err error) {
+		out, err = r.Notices(v)
+		return err
 	})
 	return out
 }

@@ -3,11 +3,11 @@ package remotes
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"time"
 
 	"github.com/pontoon-registry/pontoon/cluster/internal/job"
+	"github.com/pontoon-registry/pontoon/cluster/internal/notice"
 	"github.com/pontoon-registry/pontoon/cluster/pace"
 	"github.com/pontoon-registry/pontoon/meta"
 	"github.com/pontoon-registry/pontoon/meta/health"
@@ -38,13 +38,7 @@ func (r *Remotes) password(row *metav1.Remote) (string, error) {
 // Lead is the leader job that re-encrypts passwords and client keys after a rotation of the cluster secret. It runs until
 // ctx is done.
 func (r *Remotes) Lead(ctx context.Context) error {
-	health.Watch(ctx, func(context.Context) error {
-		var errs []error
-		for _, text := range r.Warnings() {
-			errs = append(errs, errors.New(text))
-		}
-		return errors.Join(errs...)
-	})
+	health.Watch(ctx, func(context.Context) error { return notice.Problems(r.LocalNotices()...) })
 	for warned := false; pace.Wait(ctx, resealInterval); {
 		err := r.reseal(ctx)
 		if err != nil && !warned && ctx.Err() == nil {

@@ -13,6 +13,7 @@ import (
 	"github.com/pontoon-registry/pontoon/cluster/owner"
 	"github.com/pontoon-registry/pontoon/meta"
 	"github.com/pontoon-registry/pontoon/meta/health"
+	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
@@ -61,6 +62,26 @@ func (r *Replica) Status(ctx context.Context) Status {
 		s.Complete, s.Problems = Moment{}, append(s.Problems, err.Error())
 	}
 	return s
+}
+
+// Notices returns the problems of s with their origins. node is the name of this node.
+func (r *Replica) Notices(s Status, node string) (out []*adminv1.Notice) {
+	marker, _ := r.lastMarker() // The error is among the problems.
+	for _, text := range s.Problems {
+		origin := &adminv1.ProblemOrigin{Node: node}
+		switch step := slices.Index(marker.Problems, text); {
+		case text == errAhead.Error(): // No job reports it.
+		case step > 0: // Only the job's first problem is printed, so further steps keep their own lines.
+		case step == 0:
+			origin.Ids = []string{"replica"}
+		case len(marker.Problems) > 0: // The leader's job has a different problem.
+			origin.Ids = []string{"replica-watch"}
+		default:
+			origin.Ids = []string{"replica", "replica-watch"}
+		}
+		out = append(out, &adminv1.Notice{Text: text, Origin: origin})
+	}
+	return out
 }
 
 // LastStatus returns the status according to the marker that was last read. It does not contact the replica.

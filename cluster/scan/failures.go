@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/health"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
@@ -129,10 +130,11 @@ func (t *term) checkScanners(ctx context.Context) error {
 		rows, err := v.Scanners()
 		for _, row := range rows {
 			if problem := meta.ScannerProblem(row, time.Now().UnixNano()); problem != "" {
-				errs = append(errs, errors.New(problem))
+				errs = append(errs, health.Identify(errors.New(problem), "scanner", "scanner/"+row.GetName()))
 			}
 			if row.GetWarning() != "" {
-				errs = append(errs, fmt.Errorf("scanner %s: %s", row.GetName(), row.GetWarning()))
+				warning := fmt.Errorf("scanner %s: %s", row.GetName(), row.GetWarning())
+				errs = append(errs, health.Identify(warning, "scanner-warning", "scanner/"+row.GetName()))
 			}
 		}
 		return err

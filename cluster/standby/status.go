@@ -12,6 +12,7 @@ import (
 	"github.com/pontoon-registry/pontoon/cluster/replica"
 	"github.com/pontoon-registry/pontoon/meta"
 	"github.com/pontoon-registry/pontoon/meta/health"
+	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 )
 
 const (
@@ -35,6 +36,16 @@ type Status struct {
 	// Serving is true if the node serves pulls. Problems explains why it does not, or why it cannot follow.
 	Serving  bool     `json:"serving"`
 	Problems []string `json:"problems"`
+	// ProblemIDs maps entries of Problems to the IDs under which jobs report the same errors.
+	ProblemIDs map[string][]string `json:"problemIds,omitempty"`
+}
+
+// ProblemNotices returns the problems with their origins.
+func (s Status) ProblemNotices() (out []*adminv1.Notice) {
+	for _, text := range s.Problems {
+		out = append(out, &adminv1.Notice{Text: text, Origin: &adminv1.ProblemOrigin{Ids: s.ProblemIDs[text]}})
+	}
+	return out
 }
 
 // Status returns the current status. It does not contact the store.
@@ -42,15 +53,22 @@ func (s *Standby) Status() Status {
 	readyErr, layersErr := s.Ready(context.Background()), s.checkUnserved(context.Background())
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	out := Status{Serving: readyErr == nil, Problems: []string{}}
+	out := Status{Serving: readyErr == nil, Problems: []string{}, ProblemIDs: map[string][]string{}}
 	if s.current != nil {
 		out.Cluster, out.Time = s.current.source.Cluster, s.asOf.UTC()
 		out.Index, _ = s.current.Applied()
 	}
-	for _, err := range append([]error{readyErr, s.problem, layersErr}, s.warnings...) {
+	add := func(id string, err error) {
 		if err != nil {
 			out.Problems = append(out.Problems, err.Error())
+			out.ProblemIDs[err.Error()] = []string{id}
 		}
+	}
+	add("standby-not-serving", readyErr)
+	add("standby", s.problem)
+	add("standby-layers", layersErr)
+	for _, warning := range s.warnings {
+		add("standby-warning", warning)
 	}
 	return out
 }
@@ -70,12 +88,17 @@ func (s *Standby) Check(context.Context) error {
 // checkCurrent returns the warnings, and an error if the state is too old. Loading the first state is not a problem.
 func (s *Standby) checkCurrent(ctx context.Context) error {
 	s.mu.Lock()
-	loaded, warnings := s.current != nil, errors.Join(s.warnings...)
+	loaded := s.current != nil
+	var warnings error
+	for _, warning := range s.warnings {
+		warnings = errors.Join(warnings, health.Identify(warning, "standby-warning", ""))
+	}
 	s.mu.Unlock()
 	if !loaded {
 		return warnings
 	}
-	return errors.Join(health.Advise(s.Ready(ctx), primaryAdvice), warnings)
+	notServing := health.Identify(s.Ready(ctx), "standby-not-serving", "")
+	return errors.Join(health.Advise(notServing, primaryAdvice), warnings)
 }
 
 // checkMarker returns the most important problem that a readable marker shows.

@@ -98,7 +98,7 @@ func describeStandby(w io.Writer, s *doctor.StandbyStatus) {
 	for _, p := range s.Problems {
 		problems = append(problems, words.Line{Name: "problem", Text: p})
 	}
-	for _, line := range words.WithJobProblems(problems, s.Jobs) {
+	for _, line := range words.MergeJobProblems(problems, s.ProblemNotices(), s.Jobs) {
 		verb.Say(w, "%-10s %s", line.Name, line.Text)
 	}
 	for _, notice := range s.Notices {

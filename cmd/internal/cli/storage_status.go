@@ -120,7 +120,7 @@ func (a *app) writeStorageStatus(w io.Writer, res *adminv1.GetStorageResponse) {
 	for _, problem := range res.GetReplica().GetProblems() {
 		problems = append(problems, words.Line{Name: "problem", Text: problem})
 	}
-	for _, line := range words.WithJobProblems(problems, res.GetJobs()) {
+	for _, line := range words.MergeJobProblems(problems, res.GetReplica().GetNotices(), res.GetJobs()) {
 		verb.Say(w, "%-10s %s", line.Name, line.Text)
 	}
 }

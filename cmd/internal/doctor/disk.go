@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/pontoon-registry/pontoon/cluster/disk"
+	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 )
 
 const (
@@ -31,6 +32,15 @@ func nearestExisting(dir string) string {
 		return nearestExisting(filepath.Dir(dir))
 	}
 	return dir
+}
+
+func (t target) checkSpace(context.Context) findings {
+	space, err := t.space()
+	origin := &adminv1.ProblemOrigin{Node: t.config.Cluster.NodeName}
+	if err != nil {
+		origin.Ids = []string{"disk-space"}
+	}
+	return diagnoseSpace(space, err).withOrigin(origin)
 }
 
 func diagnoseSpace(f disk.Figures, err error) findings {

@@ -7,6 +7,8 @@ import (
 	"strings"
 	"unicode"
 
+	"google.golang.org/protobuf/proto"
+
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 )
 
@@ -41,7 +43,15 @@ func problem(check, format string, args ...any) findings {
 }
 
 func newFinding(level, check, format string, args ...any) findings {
-	return findings{{Level: level, Check: check, Text: oneLine(fmt.Sprintf(format, args...))}}
+	return findings{{Level: level, Check: check, Text: oneLine(fmt.Sprintf(format, args...)), Origin: &adminv1.ProblemOrigin{}}}
+}
+
+// withOrigin sets the origin of findings that are not shared yet.
+func (all findings) withOrigin(origin *adminv1.ProblemOrigin) findings {
+	for _, f := range all {
+		f.Origin = origin
+	}
+	return all
 }
 
 // oneLine returns s as one line of valid UTF-8 without control characters, truncated to maxTextLength.
@@ -57,7 +67,9 @@ func oneLine(s string) string {
 // forNode returns copies of the findings that are attributed to node.
 func (all findings) forNode(node string) (out findings) {
 	for _, f := range all {
-		out = append(out, &adminv1.Diagnosis{Level: f.GetLevel(), Check: f.GetCheck(), Text: f.GetText(), Nodes: []string{oneLine(node)}})
+		f = proto.CloneOf(f)
+		f.Nodes = []string{oneLine(node)}
+		out = append(out, f)
 	}
 	return out
 }

@@ -15,36 +15,50 @@ import (
 
 // withJobs returns the findings together with the problems of the jobs. If a check has found the same problem, its finding
 // keeps its level and gets the job's name and advice.
-func (all findings) withJobs(list []*adminv1.JobHealth) findings {
-	out, problems := slices.Clone(all), words.JobProblems(list)
+func (all findings) withJobs(list []*adminv1.JobHealth) (out findings) {
+	problems := words.JobProblems(list)
 	if len(problems) == 0 && slices.ContainsFunc(list, (*adminv1.JobHealth).GetLeader) {
-		return append(out, ok("job", "no background job is failing or overdue")...)
+		return slices.Concat(all, ok("job", "no background job is failing or overdue"))
 	}
-	for _, p := range problems {
-		suffix := " (job " + strings.Join(p.Jobs, ", ") + ")"
-		if p.Advice != "" {
-			suffix += ": " + p.Advice
+	found := make([]bool, len(problems))
+	for _, f := range all {
+		matches := words.MatchProblems(problems, f.GetText(), f.GetOrigin())
+		if !isWarningOrProblem(f) || len(matches) == 0 {
+			out = append(out, f)
+			continue
 		}
-		if p.Procedure != "" {
-			suffix += "; follow " + p.Procedure
-		}
-		found := false
-		for i, f := range all {
-			if !isWarningOrProblem(f) || !p.Repeats(f.GetText()) {
-				continue
+		for _, i := range matches {
+			found[i] = true
+			p, merged := problems[i], proto.CloneOf(f)
+			isQuoted := len(matches) == 1 && strings.Contains(f.GetText(), p.Message)
+			if !isQuoted && p.ID != jobs.BucketSettings { // The job's list of bucket settings can be an hour older than the finding.
+				merged.Text = p.Message
 			}
-			found = true
-			out[i] = proto.CloneOf(out[i])
-			out[i].Text = strings.TrimSuffix(strings.TrimSuffix(out[i].GetText(), suffix), ": "+p.Advice) + suffix
+			merged.Text = strings.TrimSuffix(merged.GetText(), ": "+p.Advice) + jobSuffix(p)
 			if p.Procedure != "" && jobLevel(p.Jobs[1:]) == LevelProblem { // The finding also stands for the consequences.
-				out[i].Level = LevelProblem
+				merged.Level = LevelProblem
 			}
+			out = append(out, merged)
 		}
-		if !found { // not through newFinding, whose limit could cut off the advice
-			out = append(out, &adminv1.Diagnosis{Level: jobLevel(p.Jobs), Check: "job", Nodes: p.Nodes, Text: p.Message + suffix})
+	}
+	for i, p := range problems {
+		if !found[i] { // not through newFinding, whose limit could cut off the advice
+			out = append(out, &adminv1.Diagnosis{Level: jobLevel(p.Jobs), Check: "job", Nodes: p.Nodes, Text: p.Message + jobSuffix(p)})
 		}
 	}
 	return out
+}
+
+// jobSuffix returns the jobs, advice and procedure of a problem as the end of a finding.
+func jobSuffix(p words.JobProblem) string {
+	suffix := " (job " + strings.Join(p.Jobs, ", ") + ")"
+	if p.Advice != "" {
+		suffix += ": " + p.Advice
+	}
+	if p.Procedure != "" {
+		suffix += "; follow " + p.Procedure
+	}
+	return suffix
 }
 
 func jobLevel(names []string) string {

@@ -32,3 +32,21 @@ func TestJobsAndProtectionDecideTheVerdict(t *testing.T) {
 		}
 	}
 }
+
+func TestAFindingIsMergedByOriginAndKeepsItsLevel(t *testing.T) {
+	const text = "read the marker: request ID 1"
+	for id, want := range map[string][]string{
+		"standby":         {"warning standby"},
+		"standby-warning": {"warning standby", "problem job"},
+	} {
+		s := &StandbyStatus{Jobs: jobList{{Name: "standby", Problems: []*adminv1.JobProblem{{Id: id, Message: "read the marker: request ID 2"}}}}}
+		s.Serving, s.Problems, s.ProblemIDs = true, []string{text}, map[string][]string{text: {"standby"}}
+		var got []string
+		for _, f := range diagnoseStandby(s).report().GetFindings() {
+			got = append(got, f.GetLevel()+" "+f.GetCheck())
+		}
+		if !slices.Equal(got, want) {
+			t.Errorf("%s: got %q, want %q", id, got, want)
+		}
+	}
+}

@@ -34,6 +34,8 @@ type Config struct {
 	NodeStatus func(context.Context) *adminv1.GetStatusResponse
 	// Remotes returns the warnings about remote registries. It is optional.
 	Remotes func() []string
+	// RemoteNotices is an alternative to Remotes that includes the origins.
+	RemoteNotices func() []*adminv1.Notice
 	// LayerBucket, BackupBucket and ReplicaBucket are the node's buckets, with the credentials in use. They are nil for a
 	// directory.
 	LayerBucket, BackupBucket, ReplicaBucket *bucket.Bucket
@@ -137,6 +139,11 @@ func (n *Node) checkHealth(ctx context.Context) findings {
 	if n.Remotes != nil {
 		for _, text := range n.Remotes() {
 			out = append(out, warning("remote", "%s", text)...)
+		}
+	}
+	if n.RemoteNotices != nil {
+		for _, remote := range n.RemoteNotices() {
+			out = append(out, warning("remote", "%s", remote.GetText()).withOrigin(remote.GetOrigin())...)
 		}
 	}
 	return append(out, ok("limits", "%v", n.InUse.Limits.Given)...)

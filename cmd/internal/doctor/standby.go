@@ -45,8 +45,8 @@ func diagnoseStandby(s *StandbyStatus) findings {
 	if !s.Serving {
 		level = LevelProblem
 	}
-	for _, text := range s.Problems {
-		out = append(out, newFinding(level, "standby", "%s", text)...)
+	for _, n := range s.ProblemNotices() {
+		out = append(out, newFinding(level, "standby", "%s", n.GetText()).withOrigin(n.GetOrigin())...)
 	}
 	return out.withJobs(s.Jobs)
 }

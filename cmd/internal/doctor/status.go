@@ -49,7 +49,7 @@ func diagnoseNode(s *adminv1.GetStatusResponse) (out findings) {
 		case name == "files": // the config check reads these files itself
 		case !c.GetOk():
 			level, check := classify(name)
-			out = append(out, newFinding(level, check, "%s", c.GetDetail())...)
+			out = append(out, newFinding(level, check, "%s", c.GetDetail()).withOrigin(words.CheckOrigin(n.GetName(), name))...)
 		case name == "certificate" && n.GetCertificateExpires() != nil:
 			out = append(out, ok(name, "no certificate expires soon; the certificate served to clients is valid until %s",
 				n.GetCertificateExpires().AsTime().Format(time.DateOnly))...)
@@ -58,7 +58,7 @@ func diagnoseNode(s *adminv1.GetStatusResponse) (out findings) {
 		}
 	}
 	if store := s.GetStore(); store.GetKnown() && !store.GetOwned() {
-		out = append(out, warning("store", "%s: see `pontoon gc status`", store.GetProblem())...)
+		out = append(out, warning("store", "%s: see `pontoon gc status`", store.GetProblem()).withOrigin(words.OwnerOrigin(n.GetName()))...)
 	}
 	if s.GetStore().GetScrubOffByDefault() {
 		out = append(out, note("scrub", "the contents of layers are never verified, because the scrub is off in an upgraded cluster: "+
@@ -69,7 +69,7 @@ func diagnoseNode(s *adminv1.GetStatusResponse) (out findings) {
 			"layers are damaged (%d): see the affected tags with `pontoon storage status`, and push them again", n)...)
 	}
 	for _, text := range s.GetScanAdvice() {
-		out = append(out, warning("scan", "%s", text)...)
+		out = append(out, warning("scan", "%s", text).withOrigin(words.OriginOf(text, s.GetNotices()))...)
 	}
 	for _, missing := range s.GetCluster().GetMissing() {
 		out = append(out, note("network", "%s; if that node is permanently gone, remove it from cluster.join", missing)...)

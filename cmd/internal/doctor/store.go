@@ -14,6 +14,8 @@ import (
 	"github.com/pontoon-registry/pontoon/blobs/s3"
 	"github.com/pontoon-registry/pontoon/cluster/disk"
 	"github.com/pontoon-registry/pontoon/cmd/internal/bucket"
+	"github.com/pontoon-registry/pontoon/cmd/internal/jobs"
+	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 )
 
 // lowStoreSpace is the free space of a storage directory, in bytes, below which a single image may fill it.
@@ -109,23 +111,31 @@ func (t target) checkBucketSettings(ctx context.Context) findings {
 	if t.config.Storage.Driver == "azure" {
 		summary = "no conflicting container setting; Azure does not show lifecycle rules, so check that none deletes or archives blobs"
 	}
-	return append(ok("bucket", "%s", summary), bucketFindings("", settings)...)
+	resource := jobs.Store
+	if len(t.config.Regions) > 1 {
+		resource = jobs.Region + t.config.Cluster.Region
+	}
+	return append(ok("bucket", "%s", summary), bucketFindings("", resource, settings)...)
 }
 
 // checkReplicaSettings reports lifecycle rules that harm the replica. Versioning and object lock protect it.
 func (t target) checkReplicaSettings(ctx context.Context) findings {
 	settings, _ := t.inspect(ctx, t.replica) // the replica's health check reports a bucket that does not respond
 	// Copies are not resumed, so a rule may abort them early.
-	return bucketFindings("replica: ", slices.DeleteFunc(settings, func(f s3.Finding) bool { return f.Name == "uploads" }))
+	return bucketFindings("replica: ", jobs.Replica, slices.DeleteFunc(settings, func(f s3.Finding) bool { return f.Name == "uploads" }))
 }
 
-func bucketFindings(prefix string, settings []s3.Finding) (out findings) {
+func bucketFindings(prefix, resource string, settings []s3.Finding) (out findings) {
 	for _, f := range settings {
 		level := LevelWarning
 		if f.Grave {
 			level = LevelProblem
 		}
-		out = append(out, newFinding(level, "bucket", "%s%s", prefix, f.Text)...)
+		origin := &adminv1.ProblemOrigin{Resource: resource}
+		if f.Grave && f.Name != "uploads" {
+			origin.Ids = []string{jobs.BucketSettings}
+		}
+		out = append(out, newFinding(level, "bucket", "%s%s", prefix, f.Text).withOrigin(origin)...)
 	}
 	return out
 }

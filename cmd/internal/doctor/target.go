@@ -40,7 +40,7 @@ func (t target) asNodeUser(fn func() findings) findings {
 func (t target) checks() []check {
 	data := t.config.Cluster.DataDir
 	all := []check{
-		{"disk", data, func(context.Context) findings { return diagnoseSpace(t.space()) }},
+		{"disk", data, t.checkSpace},
 		{"fsync", data, t.checkFsync},
 		{"backup", "the backup storage", t.checkBackup},
 		{"marker", "the marker location", t.checkMarkerLocations},

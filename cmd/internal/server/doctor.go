@@ -11,7 +11,7 @@ import (
 func (r *registry) openDoctor(context.Context) error {
 	c := doctor.Config{
 		Cluster: r.node, InUse: r.cfg, Settings: &r.settings, Status: r.Status,
-		Users: r.auth.HtpasswdUsers, Remotes: r.remotes.Warnings,
+		Users: r.auth.HtpasswdUsers, RemoteNotices: r.remotes.LocalNotices,
 		LayerBucket: r.store.bucket, BackupBucket: r.backup.bucket, Now: r.faults.Now(), NodeStatus: r.nodeStatus,
 	}
 	if r.hasReplica() {

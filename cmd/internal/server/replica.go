@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/pontoon-registry/pontoon/api/metrics"
+	"github.com/pontoon-registry/pontoon/api/words"
 	"github.com/pontoon-registry/pontoon/blobs"
 	"github.com/pontoon-registry/pontoon/cluster/replica"
 	"github.com/pontoon-registry/pontoon/cmd/internal/succession"
@@ -204,15 +205,19 @@ func (r *registry) StorageStatus(ctx context.Context) *adminv1.GetStorageRespons
 		return out
 	}
 	s := r.replicas[i].Status(ctx)
+	notices := r.replicas[i].Notices(s, r.cfg.Cluster.NodeName)
 	err := r.storeIdentity.Right()
 	if roles.requested || roles.finishing || r.roles.incomplete.Load() { // The swap needs both stores.
 		err = errors.Join(err, r.checkPrimaryStore(ctx))
 	}
 	if err != nil {
-		s.Problems = append(s.Problems, "the primary store: "+err.Error())
+		text := "the primary store: " + err.Error()
+		s.Problems = append(s.Problems, text)
+		notices = append(notices, &adminv1.Notice{Text: text, Origin: words.CheckOrigin(r.cfg.Cluster.NodeName, "same-store", "store")})
 	}
 	out.Replica = &adminv1.ReplicaStatus{
 		Location: r.roles.stores[1-i].location, CompleteIndex: s.Complete.Index, PendingLayers: int64(s.Pending), Problems: s.Problems,
+		Notices: notices,
 	}
 	if s.Complete.Index > 0 {
 		out.Replica.CompleteTime = timestamppb.New(s.Complete.Time.Truncate(time.Millisecond))

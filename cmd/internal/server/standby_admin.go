@@ -55,14 +55,22 @@ func (r *registry) standbyStatus(ctx context.Context) doctor.StandbyStatus {
 		s.Notices = append(s.Notices, r.settings.First.StandbyNotices()...)
 	}
 	problems := words.JobProblems(s.Jobs)
-	for _, c := range r.health.Report(ctx).Checks {
-		if !c.OK && c.Name != "node" && c.Name != "standby" { // The report is cached, and s has the current results of these two.
-			problems = append(problems, words.JobProblem{Message: c.Name + ": " + c.Error})
+	var listed []int
+	for _, n := range s.ProblemNotices() {
+		listed = append(listed, words.MatchProblems(problems, n.GetText(), n.GetOrigin())...)
+	}
+	for i, p := range problems {
+		if !slices.Contains(listed, i) {
+			s.Problems = append(s.Problems, p.Message)
 		}
 	}
-	for _, p := range problems {
-		if !slices.ContainsFunc(s.Problems, p.Repeats) {
-			s.Problems = append(s.Problems, p.Message)
+	for _, c := range r.health.Report(ctx).Checks {
+		if c.OK || c.Name == "node" || c.Name == "standby" { // The report is cached, and s has the current results of these two.
+			continue
+		}
+		reported := words.MatchProblems(problems, c.Error, words.CheckOrigin(r.cfg.Cluster.NodeName, c.Name))
+		if len(reported) == 0 {
+			s.Problems = append(s.Problems, c.Name+": "+c.Error)
 		}
 	}
 	return s

@@ -5200,6 +5200,9 @@ components:
           type: array
           description: The names of the affected nodes. Empty if the result applies to the whole cluster.
           items: {type: string}
+        origin:
+          allOf: [{$ref: '#/components/schemas/pontoon.admin.v1.ProblemOrigin'}]
+          description: Set only between nodes, before the results are merged with the problems of jobs.
         text:
           type: string
           description: One human-readable line with the result and the remedy.
@@ -5918,6 +5921,10 @@ components:
           items: {$ref: '#/components/schemas/pontoon.admin.v1.Member'}
         node:
           $ref: '#/components/schemas/pontoon.admin.v1.NodeStatus'
+        notices:
+          type: array
+          description: The entries of advice with their origins. Empty if the node runs an earlier release.
+          items: {$ref: '#/components/schemas/pontoon.admin.v1.Notice'}
         protection:
           $ref: '#/components/schemas/pontoon.admin.v1.Protection'
         regions:
@@ -7769,6 +7776,15 @@ components:
           type: array
           description: The cluster secrets, in the order of the member's file. The first one signs, and all are trusted.
           items: {$ref: '#/components/schemas/pontoon.admin.v1.TrustedKey'}
+    pontoon.admin.v1.Notice:
+      type: object
+      description: Notice is a sentence for operators.
+      properties:
+        origin:
+          allOf: [{$ref: '#/components/schemas/pontoon.admin.v1.ProblemOrigin'}]
+          description: Absent if it is unknown.
+        text:
+          type: string
     pontoon.admin.v1.Object:
       type: object
       description: Object is one setting of the registry. It is identified by its kind and name.
@@ -8505,6 +8521,20 @@ components:
           type: integer
           format: int32
           description: The numbers of selected hosts that are online at the start, that have all layers, and that have failed.
+    pontoon.admin.v1.ProblemOrigin:
+      type: object
+      description: ProblemOrigin selects the job problems that report the same error as a notice or a diagnosis.
+      properties:
+        ids:
+          type: array
+          description: The possible values of JobProblem.id. Empty if no job reports the error.
+          items: {type: string}
+        node:
+          type: string
+          description: If set, only problems of this node and of the leader's jobs are selected.
+        resource:
+          type: string
+          description: If set, only problems of this resource are selected.
     pontoon.admin.v1.Project:
       type: object
       description: Project is the first component of repository names. Names with a single component belong to the project library.
@@ -9364,6 +9394,10 @@ components:
           description: Unset unless a deletion waits for approval.
         location:
           type: string
+        notices:
+          type: array
+          description: The entries of problems with their origins. Empty if the node runs an earlier release.
+          items: {$ref: '#/components/schemas/pontoon.admin.v1.Notice'}
         pendingLayers:
           type: string
           format: int64

@@ -122,7 +122,9 @@ type Diagnosis struct {
 	// The names of the affected nodes. Empty if the result applies to the whole cluster.
 	Nodes []string `protobuf:"bytes,3,rep,name=nodes,proto3" json:"nodes,omitempty"`
 	// One human-readable line with the result and the remedy.
-	Text          string `protobuf:"bytes,4,opt,name=text,proto3" json:"text,omitempty"`
+	Text string `protobuf:"bytes,4,opt,name=text,proto3" json:"text,omitempty"`
+	// Set only between nodes, before the results are merged with the problems of jobs.
+	Origin        *ProblemOrigin `protobuf:"bytes,5,opt,name=origin,proto3" json:"origin,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -185,20 +187,28 @@ func (x *Diagnosis) GetText() string {
 	return ""
 }
 
+func (x *Diagnosis) GetOrigin() *ProblemOrigin {
+	if x != nil {
+		return x.Origin
+	}
+	return nil
+}
+
 var File_pontoon_admin_v1_doctor_proto protoreflect.FileDescriptor
 
 const file_pontoon_admin_v1_doctor_proto_rawDesc = "" +
 	"\n" +
-	"\x1dpontoon/admin/v1/doctor.proto\x12\x10pontoon.admin.v1\"\x10\n" +
+	"\x1dpontoon/admin/v1/doctor.proto\x12\x10pontoon.admin.v1\x1a\x1apontoon/admin/v1/job.proto\"\x10\n" +
 	"\x0eExamineRequest\"d\n" +
 	"\x0fExamineResponse\x12\x18\n" +
 	"\averdict\x18\x01 \x01(\tR\averdict\x127\n" +
-	"\bfindings\x18\x02 \x03(\v2\x1b.pontoon.admin.v1.DiagnosisR\bfindings\"a\n" +
+	"\bfindings\x18\x02 \x03(\v2\x1b.pontoon.admin.v1.DiagnosisR\bfindings\"\x9a\x01\n" +
 	"\tDiagnosis\x12\x14\n" +
 	"\x05level\x18\x01 \x01(\tR\x05level\x12\x14\n" +
 	"\x05check\x18\x02 \x01(\tR\x05check\x12\x14\n" +
 	"\x05nodes\x18\x03 \x03(\tR\x05nodes\x12\x12\n" +
-	"\x04text\x18\x04 \x01(\tR\x04text2_\n" +
+	"\x04text\x18\x04 \x01(\tR\x04text\x127\n" +
+	"\x06origin\x18\x05 \x01(\v2\x1f.pontoon.admin.v1.ProblemOriginR\x06origin2_\n" +
 	"\rDoctorService\x12N\n" +
 	"\aExamine\x12 .pontoon.admin.v1.ExamineRequest\x1a!.pontoon.admin.v1.ExamineResponseBDZBgithub.com/pontoon-registry/pontoon/proto/pontoon/admin/v1;adminv1b\x06proto3"
 
@@ -219,16 +229,18 @@ var file_pontoon_admin_v1_doctor_proto_goTypes = []any{
 	(*ExamineRequest)(nil),  // 0: pontoon.admin.v1.ExamineRequest
 	(*ExamineResponse)(nil), // 1: pontoon.admin.v1.ExamineResponse
 	(*Diagnosis)(nil),       // 2: pontoon.admin.v1.Diagnosis
+	(*ProblemOrigin)(nil),   // 3: pontoon.admin.v1.ProblemOrigin
 }
 var file_pontoon_admin_v1_doctor_proto_depIdxs = []int32{
 	2, // 0: pontoon.admin.v1.ExamineResponse.findings:type_name -> pontoon.admin.v1.Diagnosis
-	0, // 1: pontoon.admin.v1.DoctorService.Examine:input_type -> pontoon.admin.v1.ExamineRequest
-	1, // 2: pontoon.admin.v1.DoctorService.Examine:output_type -> pontoon.admin.v1.ExamineResponse
-	2, // [2:3] is the sub-list for method output_type
-	1, // [1:2] is the sub-list for method input_type
-	1, // [1:1] is the sub-list for extension type_name
-	1, // [1:1] is the sub-list for extension extendee
-	0, // [0:1] is the sub-list for field type_name
+	3, // 1: pontoon.admin.v1.Diagnosis.origin:type_name -> pontoon.admin.v1.ProblemOrigin
+	0, // 2: pontoon.admin.v1.DoctorService.Examine:input_type -> pontoon.admin.v1.ExamineRequest
+	1, // 3: pontoon.admin.v1.DoctorService.Examine:output_type -> pontoon.admin.v1.ExamineResponse
+	3, // [3:4] is the sub-list for method output_type
+	2, // [2:3] is the sub-list for method input_type
+	2, // [2:2] is the sub-list for extension type_name
+	2, // [2:2] is the sub-list for extension extendee
+	0, // [0:2] is the sub-list for field type_name
 }
 
 func init() { file_pontoon_admin_v1_doctor_proto_init() }
@@ -236,6 +248,7 @@ func file_pontoon_admin_v1_doctor_proto_init() {
 	if File_pontoon_admin_v1_doctor_proto != nil {
 		return
 	}
+	file_pontoon_admin_v1_job_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

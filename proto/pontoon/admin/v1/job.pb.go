@@ -212,6 +212,124 @@ func (x *JobProblem) GetSecondary() bool {
 	return false
 }
 
+// ProblemOrigin selects the job problems that report the same error as a notice or a diagnosis.
+type ProblemOrigin struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The possible values of JobProblem.id. Empty if no job reports the error.
+	Ids []string `protobuf:"bytes,1,rep,name=ids,proto3" json:"ids,omitempty"`
+	// If set, only problems of this resource are selected.
+	Resource string `protobuf:"bytes,2,opt,name=resource,proto3" json:"resource,omitempty"`
+	// If set, only problems of this node and of the leader's jobs are selected.
+	Node          string `protobuf:"bytes,3,opt,name=node,proto3" json:"node,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ProblemOrigin) Reset() {
+	*x = ProblemOrigin{}
+	mi := &file_pontoon_admin_v1_job_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ProblemOrigin) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ProblemOrigin) ProtoMessage() {}
+
+func (x *ProblemOrigin) ProtoReflect() protoreflect.Message {
+	mi := &file_pontoon_admin_v1_job_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ProblemOrigin.ProtoReflect.Descriptor instead.
+func (*ProblemOrigin) Descriptor() ([]byte, []int) {
+	return file_pontoon_admin_v1_job_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *ProblemOrigin) GetIds() []string {
+	if x != nil {
+		return x.Ids
+	}
+	return nil
+}
+
+func (x *ProblemOrigin) GetResource() string {
+	if x != nil {
+		return x.Resource
+	}
+	return ""
+}
+
+func (x *ProblemOrigin) GetNode() string {
+	if x != nil {
+		return x.Node
+	}
+	return ""
+}
+
+// Notice is a sentence for operators.
+type Notice struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Text  string                 `protobuf:"bytes,1,opt,name=text,proto3" json:"text,omitempty"`
+	// Absent if it is unknown.
+	Origin        *ProblemOrigin `protobuf:"bytes,2,opt,name=origin,proto3" json:"origin,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Notice) Reset() {
+	*x = Notice{}
+	mi := &file_pontoon_admin_v1_job_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Notice) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Notice) ProtoMessage() {}
+
+func (x *Notice) ProtoReflect() protoreflect.Message {
+	mi := &file_pontoon_admin_v1_job_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Notice.ProtoReflect.Descriptor instead.
+func (*Notice) Descriptor() ([]byte, []int) {
+	return file_pontoon_admin_v1_job_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *Notice) GetText() string {
+	if x != nil {
+		return x.Text
+	}
+	return ""
+}
+
+func (x *Notice) GetOrigin() *ProblemOrigin {
+	if x != nil {
+		return x.Origin
+	}
+	return nil
+}
+
 var File_pontoon_admin_v1_job_proto protoreflect.FileDescriptor
 
 const file_pontoon_admin_v1_job_proto_rawDesc = "" +
@@ -232,7 +350,14 @@ const file_pontoon_admin_v1_job_proto_rawDesc = "" +
 	"\x02id\x18\x03 \x01(\tR\x02id\x12\x1a\n" +
 	"\bresource\x18\x04 \x01(\tR\bresource\x12\x1c\n" +
 	"\tprocedure\x18\x05 \x01(\tR\tprocedure\x12\x1c\n" +
-	"\tsecondary\x18\x06 \x01(\bR\tsecondaryBDZBgithub.com/pontoon-registry/pontoon/proto/pontoon/admin/v1;adminv1b\x06proto3"
+	"\tsecondary\x18\x06 \x01(\bR\tsecondary\"Q\n" +
+	"\rProblemOrigin\x12\x10\n" +
+	"\x03ids\x18\x01 \x03(\tR\x03ids\x12\x1a\n" +
+	"\bresource\x18\x02 \x01(\tR\bresource\x12\x12\n" +
+	"\x04node\x18\x03 \x01(\tR\x04node\"U\n" +
+	"\x06Notice\x12\x12\n" +
+	"\x04text\x18\x01 \x01(\tR\x04text\x127\n" +
+	"\x06origin\x18\x02 \x01(\v2\x1f.pontoon.admin.v1.ProblemOriginR\x06originBDZBgithub.com/pontoon-registry/pontoon/proto/pontoon/admin/v1;adminv1b\x06proto3"
 
 var (
 	file_pontoon_admin_v1_job_proto_rawDescOnce sync.Once
@@ -246,21 +371,24 @@ func file_pontoon_admin_v1_job_proto_rawDescGZIP() []byte {
 	return file_pontoon_admin_v1_job_proto_rawDescData
 }
 
-var file_pontoon_admin_v1_job_proto_msgTypes = make([]protoimpl.MessageInfo, 2)
+var file_pontoon_admin_v1_job_proto_msgTypes = make([]protoimpl.MessageInfo, 4)
 var file_pontoon_admin_v1_job_proto_goTypes = []any{
 	(*JobHealth)(nil),             // 0: pontoon.admin.v1.JobHealth
 	(*JobProblem)(nil),            // 1: pontoon.admin.v1.JobProblem
-	(*timestamppb.Timestamp)(nil), // 2: google.protobuf.Timestamp
+	(*ProblemOrigin)(nil),         // 2: pontoon.admin.v1.ProblemOrigin
+	(*Notice)(nil),                // 3: pontoon.admin.v1.Notice
+	(*timestamppb.Timestamp)(nil), // 4: google.protobuf.Timestamp
 }
 var file_pontoon_admin_v1_job_proto_depIdxs = []int32{
-	2, // 0: pontoon.admin.v1.JobHealth.last_success:type_name -> google.protobuf.Timestamp
-	2, // 1: pontoon.admin.v1.JobHealth.due:type_name -> google.protobuf.Timestamp
+	4, // 0: pontoon.admin.v1.JobHealth.last_success:type_name -> google.protobuf.Timestamp
+	4, // 1: pontoon.admin.v1.JobHealth.due:type_name -> google.protobuf.Timestamp
 	1, // 2: pontoon.admin.v1.JobHealth.problems:type_name -> pontoon.admin.v1.JobProblem
-	3, // [3:3] is the sub-list for method output_type
-	3, // [3:3] is the sub-list for method input_type
-	3, // [3:3] is the sub-list for extension type_name
-	3, // [3:3] is the sub-list for extension extendee
-	0, // [0:3] is the sub-list for field type_name
+	2, // 3: pontoon.admin.v1.Notice.origin:type_name -> pontoon.admin.v1.ProblemOrigin
+	4, // [4:4] is the sub-list for method output_type
+	4, // [4:4] is the sub-list for method input_type
+	4, // [4:4] is the sub-list for extension type_name
+	4, // [4:4] is the sub-list for extension extendee
+	0, // [0:4] is the sub-list for field type_name
 }
 
 func init() { file_pontoon_admin_v1_job_proto_init() }
@@ -274,7 +402,7 @@ func file_pontoon_admin_v1_job_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pontoon_admin_v1_job_proto_rawDesc), len(file_pontoon_admin_v1_job_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   2,
+			NumMessages:   4,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -73,6 +73,8 @@ type GetStatusResponse struct {
 	Advice []string `protobuf:"bytes,7,rep,name=advice,proto3" json:"advice,omitempty"`
 	// The entries of advice that are about vulnerability scans.
 	ScanAdvice []string `protobuf:"bytes,8,rep,name=scan_advice,json=scanAdvice,proto3" json:"scan_advice,omitempty"`
+	// The entries of advice with their origins. Empty if the node runs an earlier release.
+	Notices []*Notice `protobuf:"bytes,11,rep,name=notices,proto3" json:"notices,omitempty"`
 	// Absent if agents are disabled on the responding node.
 	Agents *AgentSummary `protobuf:"bytes,460,opt,name=agents,proto3" json:"agents,omitempty"`
 	// The background jobs of all reachable members.
@@ -166,6 +168,13 @@ func (x *GetStatusResponse) GetAdvice() []string {
 func (x *GetStatusResponse) GetScanAdvice() []string {
 	if x != nil {
 		return x.ScanAdvice
+	}
+	return nil
+}
+
+func (x *GetStatusResponse) GetNotices() []*Notice {
+	if x != nil {
+		return x.Notices
 	}
 	return nil
 }
@@ -1020,7 +1029,7 @@ var File_pontoon_admin_v1_status_proto protoreflect.FileDescriptor
 const file_pontoon_admin_v1_status_proto_rawDesc = "" +
 	"\n" +
 	"\x1dpontoon/admin/v1/status.proto\x12\x10pontoon.admin.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1dpontoon/admin/v1/access.proto\x1a\x1cpontoon/admin/v1/agent.proto\x1a\x1apontoon/admin/v1/job.proto\x1a!pontoon/admin/v1/protection.proto\x1a\x1dpontoon/admin/v1/region.proto\"\x12\n" +
-	"\x10GetStatusRequest\"\xe9\x04\n" +
+	"\x10GetStatusRequest\"\x9d\x05\n" +
 	"\x11GetStatusResponse\x120\n" +
 	"\x04node\x18\x01 \x01(\v2\x1c.pontoon.admin.v1.NodeStatusR\x04node\x129\n" +
 	"\acluster\x18\x02 \x01(\v2\x1f.pontoon.admin.v1.ClusterStatusR\acluster\x122\n" +
@@ -1030,7 +1039,8 @@ const file_pontoon_admin_v1_status_proto_rawDesc = "" +
 	"\x0eexpiring_count\x18\x06 \x01(\x05R\rexpiringCount\x12\x16\n" +
 	"\x06advice\x18\a \x03(\tR\x06advice\x12\x1f\n" +
 	"\vscan_advice\x18\b \x03(\tR\n" +
-	"scanAdvice\x127\n" +
+	"scanAdvice\x122\n" +
+	"\anotices\x18\v \x03(\v2\x18.pontoon.admin.v1.NoticeR\anotices\x127\n" +
 	"\x06agents\x18\xcc\x03 \x01(\v2\x1e.pontoon.admin.v1.AgentSummaryR\x06agents\x12/\n" +
 	"\x04jobs\x18\t \x03(\v2\x1b.pontoon.admin.v1.JobHealthR\x04jobs\x12<\n" +
 	"\n" +
@@ -1146,12 +1156,13 @@ var file_pontoon_admin_v1_status_proto_goTypes = []any{
 	(*Disk)(nil),                  // 8: pontoon.admin.v1.Disk
 	nil,                           // 9: pontoon.admin.v1.NodeStatus.DueEntry
 	(*Secret)(nil),                // 10: pontoon.admin.v1.Secret
-	(*AgentSummary)(nil),          // 11: pontoon.admin.v1.AgentSummary
-	(*JobHealth)(nil),             // 12: pontoon.admin.v1.JobHealth
-	(*Protection)(nil),            // 13: pontoon.admin.v1.Protection
-	(*ListRegionsResponse)(nil),   // 14: pontoon.admin.v1.ListRegionsResponse
-	(*timestamppb.Timestamp)(nil), // 15: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),   // 16: google.protobuf.Duration
+	(*Notice)(nil),                // 11: pontoon.admin.v1.Notice
+	(*AgentSummary)(nil),          // 12: pontoon.admin.v1.AgentSummary
+	(*JobHealth)(nil),             // 13: pontoon.admin.v1.JobHealth
+	(*Protection)(nil),            // 14: pontoon.admin.v1.Protection
+	(*ListRegionsResponse)(nil),   // 15: pontoon.admin.v1.ListRegionsResponse
+	(*timestamppb.Timestamp)(nil), // 16: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),   // 17: google.protobuf.Duration
 }
 var file_pontoon_admin_v1_status_proto_depIdxs = []int32{
 	3,  // 0: pontoon.admin.v1.GetStatusResponse.node:type_name -> pontoon.admin.v1.NodeStatus
@@ -1159,29 +1170,30 @@ var file_pontoon_admin_v1_status_proto_depIdxs = []int32{
 	7,  // 2: pontoon.admin.v1.GetStatusResponse.members:type_name -> pontoon.admin.v1.Member
 	2,  // 3: pontoon.admin.v1.GetStatusResponse.store:type_name -> pontoon.admin.v1.StoreStatus
 	10, // 4: pontoon.admin.v1.GetStatusResponse.expiring:type_name -> pontoon.admin.v1.Secret
-	11, // 5: pontoon.admin.v1.GetStatusResponse.agents:type_name -> pontoon.admin.v1.AgentSummary
-	12, // 6: pontoon.admin.v1.GetStatusResponse.jobs:type_name -> pontoon.admin.v1.JobHealth
-	13, // 7: pontoon.admin.v1.GetStatusResponse.protection:type_name -> pontoon.admin.v1.Protection
-	14, // 8: pontoon.admin.v1.GetStatusResponse.regions:type_name -> pontoon.admin.v1.ListRegionsResponse
-	15, // 9: pontoon.admin.v1.StoreStatus.collected:type_name -> google.protobuf.Timestamp
-	15, // 10: pontoon.admin.v1.NodeStatus.started:type_name -> google.protobuf.Timestamp
-	4,  // 11: pontoon.admin.v1.NodeStatus.checks:type_name -> pontoon.admin.v1.Check
-	16, // 12: pontoon.admin.v1.NodeStatus.fresh:type_name -> google.protobuf.Duration
-	15, // 13: pontoon.admin.v1.NodeStatus.certificate_expires:type_name -> google.protobuf.Timestamp
-	9,  // 14: pontoon.admin.v1.NodeStatus.due:type_name -> pontoon.admin.v1.NodeStatus.DueEntry
-	6,  // 15: pontoon.admin.v1.ClusterStatus.elections:type_name -> pontoon.admin.v1.Election
-	15, // 16: pontoon.admin.v1.Election.at:type_name -> google.protobuf.Timestamp
-	16, // 17: pontoon.admin.v1.Election.silence:type_name -> google.protobuf.Duration
-	16, // 18: pontoon.admin.v1.Member.contact:type_name -> google.protobuf.Duration
-	16, // 19: pontoon.admin.v1.Member.last_contact:type_name -> google.protobuf.Duration
-	8,  // 20: pontoon.admin.v1.Member.disk:type_name -> pontoon.admin.v1.Disk
-	0,  // 21: pontoon.admin.v1.StatusService.GetStatus:input_type -> pontoon.admin.v1.GetStatusRequest
-	1,  // 22: pontoon.admin.v1.StatusService.GetStatus:output_type -> pontoon.admin.v1.GetStatusResponse
-	22, // [22:23] is the sub-list for method output_type
-	21, // [21:22] is the sub-list for method input_type
-	21, // [21:21] is the sub-list for extension type_name
-	21, // [21:21] is the sub-list for extension extendee
-	0,  // [0:21] is the sub-list for field type_name
+	11, // 5: pontoon.admin.v1.GetStatusResponse.notices:type_name -> pontoon.admin.v1.Notice
+	12, // 6: pontoon.admin.v1.GetStatusResponse.agents:type_name -> pontoon.admin.v1.AgentSummary
+	13, // 7: pontoon.admin.v1.GetStatusResponse.jobs:type_name -> pontoon.admin.v1.JobHealth
+	14, // 8: pontoon.admin.v1.GetStatusResponse.protection:type_name -> pontoon.admin.v1.Protection
+	15, // 9: pontoon.admin.v1.GetStatusResponse.regions:type_name -> pontoon.admin.v1.ListRegionsResponse
+	16, // 10: pontoon.admin.v1.StoreStatus.collected:type_name -> google.protobuf.Timestamp
+	16, // 11: pontoon.admin.v1.NodeStatus.started:type_name -> google.protobuf.Timestamp
+	4,  // 12: pontoon.admin.v1.NodeStatus.checks:type_name -> pontoon.admin.v1.Check
+	17, // 13: pontoon.admin.v1.NodeStatus.fresh:type_name -> google.protobuf.Duration
+	16, // 14: pontoon.admin.v1.NodeStatus.certificate_expires:type_name -> google.protobuf.Timestamp
+	9,  // 15: pontoon.admin.v1.NodeStatus.due:type_name -> pontoon.admin.v1.NodeStatus.DueEntry
+	6,  // 16: pontoon.admin.v1.ClusterStatus.elections:type_name -> pontoon.admin.v1.Election
+	16, // 17: pontoon.admin.v1.Election.at:type_name -> google.protobuf.Timestamp
+	17, // 18: pontoon.admin.v1.Election.silence:type_name -> google.protobuf.Duration
+	17, // 19: pontoon.admin.v1.Member.contact:type_name -> google.protobuf.Duration
+	17, // 20: pontoon.admin.v1.Member.last_contact:type_name -> google.protobuf.Duration
+	8,  // 21: pontoon.admin.v1.Member.disk:type_name -> pontoon.admin.v1.Disk
+	0,  // 22: pontoon.admin.v1.StatusService.GetStatus:input_type -> pontoon.admin.v1.GetStatusRequest
+	1,  // 23: pontoon.admin.v1.StatusService.GetStatus:output_type -> pontoon.admin.v1.GetStatusResponse
+	23, // [23:24] is the sub-list for method output_type
+	22, // [22:23] is the sub-list for method input_type
+	22, // [22:22] is the sub-list for extension type_name
+	22, // [22:22] is the sub-list for extension extendee
+	0,  // [0:22] is the sub-list for field type_name
 }
 
 func init() { file_pontoon_admin_v1_status_proto_init() }

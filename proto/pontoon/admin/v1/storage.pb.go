@@ -168,7 +168,9 @@ type ReplicaStatus struct {
 	// Sentences that explain why the replica does not advance.
 	Problems []string `protobuf:"bytes,5,rep,name=problems,proto3" json:"problems,omitempty"`
 	// Unset unless a deletion waits for approval.
-	Held          *HeldDeletion `protobuf:"bytes,6,opt,name=held,proto3" json:"held,omitempty"`
+	Held *HeldDeletion `protobuf:"bytes,6,opt,name=held,proto3" json:"held,omitempty"`
+	// The entries of problems with their origins. Empty if the node runs an earlier release.
+	Notices       []*Notice `protobuf:"bytes,7,rep,name=notices,proto3" json:"notices,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -241,6 +243,13 @@ func (x *ReplicaStatus) GetProblems() []string {
 func (x *ReplicaStatus) GetHeld() *HeldDeletion {
 	if x != nil {
 		return x.Held
+	}
+	return nil
+}
+
+func (x *ReplicaStatus) GetNotices() []*Notice {
+	if x != nil {
+		return x.Notices
 	}
 	return nil
 }
@@ -483,14 +492,15 @@ const file_pontoon_admin_v1_storage_proto_rawDesc = "" +
 	"\x05scrub\x18\n" +
 	" \x01(\v2\x1d.pontoon.admin.v1.ScrubStatusR\x05scrub\x12/\n" +
 	"\x04jobs\x18\x14 \x03(\v2\x1b.pontoon.admin.v1.JobHealthR\x04jobs\x12#\n" +
-	"\rlisted_layers\x18\x15 \x01(\x03R\flistedLayers\"\x8a\x02\n" +
+	"\rlisted_layers\x18\x15 \x01(\x03R\flistedLayers\"\xbe\x02\n" +
 	"\rReplicaStatus\x12\x1a\n" +
 	"\blocation\x18\x01 \x01(\tR\blocation\x12?\n" +
 	"\rcomplete_time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\fcompleteTime\x12%\n" +
 	"\x0ecomplete_index\x18\x03 \x01(\x04R\rcompleteIndex\x12%\n" +
 	"\x0epending_layers\x18\x04 \x01(\x03R\rpendingLayers\x12\x1a\n" +
 	"\bproblems\x18\x05 \x03(\tR\bproblems\x122\n" +
-	"\x04held\x18\x06 \x01(\v2\x1e.pontoon.admin.v1.HeldDeletionR\x04held\"V\n" +
+	"\x04held\x18\x06 \x01(\v2\x1e.pontoon.admin.v1.HeldDeletionR\x04held\x122\n" +
+	"\anotices\x18\a \x03(\v2\x18.pontoon.admin.v1.NoticeR\anotices\"V\n" +
 	"\fHeldDeletion\x12\x16\n" +
 	"\x06layers\x18\x01 \x01(\x03R\x06layers\x12\x14\n" +
 	"\x05bytes\x18\x02 \x01(\x03R\x05bytes\x12\x18\n" +
@@ -533,6 +543,7 @@ var file_pontoon_admin_v1_storage_proto_goTypes = []any{
 	(*ScrubStatus)(nil),                     // 8: pontoon.admin.v1.ScrubStatus
 	(*JobHealth)(nil),                       // 9: pontoon.admin.v1.JobHealth
 	(*timestamppb.Timestamp)(nil),           // 10: google.protobuf.Timestamp
+	(*Notice)(nil),                          // 11: pontoon.admin.v1.Notice
 }
 var file_pontoon_admin_v1_storage_proto_depIdxs = []int32{
 	2,  // 0: pontoon.admin.v1.GetStorageResponse.replica:type_name -> pontoon.admin.v1.ReplicaStatus
@@ -540,17 +551,18 @@ var file_pontoon_admin_v1_storage_proto_depIdxs = []int32{
 	9,  // 2: pontoon.admin.v1.GetStorageResponse.jobs:type_name -> pontoon.admin.v1.JobHealth
 	10, // 3: pontoon.admin.v1.ReplicaStatus.complete_time:type_name -> google.protobuf.Timestamp
 	3,  // 4: pontoon.admin.v1.ReplicaStatus.held:type_name -> pontoon.admin.v1.HeldDeletion
-	0,  // 5: pontoon.admin.v1.StorageService.GetStorage:input_type -> pontoon.admin.v1.GetStorageRequest
-	4,  // 6: pontoon.admin.v1.StorageService.ApproveReplicaDeletions:input_type -> pontoon.admin.v1.ApproveReplicaDeletionsRequest
-	6,  // 7: pontoon.admin.v1.StorageService.SwapStores:input_type -> pontoon.admin.v1.SwapStoresRequest
-	1,  // 8: pontoon.admin.v1.StorageService.GetStorage:output_type -> pontoon.admin.v1.GetStorageResponse
-	5,  // 9: pontoon.admin.v1.StorageService.ApproveReplicaDeletions:output_type -> pontoon.admin.v1.ApproveReplicaDeletionsResponse
-	7,  // 10: pontoon.admin.v1.StorageService.SwapStores:output_type -> pontoon.admin.v1.SwapStoresResponse
-	8,  // [8:11] is the sub-list for method output_type
-	5,  // [5:8] is the sub-list for method input_type
-	5,  // [5:5] is the sub-list for extension type_name
-	5,  // [5:5] is the sub-list for extension extendee
-	0,  // [0:5] is the sub-list for field type_name
+	11, // 5: pontoon.admin.v1.ReplicaStatus.notices:type_name -> pontoon.admin.v1.Notice
+	0,  // 6: pontoon.admin.v1.StorageService.GetStorage:input_type -> pontoon.admin.v1.GetStorageRequest
+	4,  // 7: pontoon.admin.v1.StorageService.ApproveReplicaDeletions:input_type -> pontoon.admin.v1.ApproveReplicaDeletionsRequest
+	6,  // 8: pontoon.admin.v1.StorageService.SwapStores:input_type -> pontoon.admin.v1.SwapStoresRequest
+	1,  // 9: pontoon.admin.v1.StorageService.GetStorage:output_type -> pontoon.admin.v1.GetStorageResponse
+	5,  // 10: pontoon.admin.v1.StorageService.ApproveReplicaDeletions:output_type -> pontoon.admin.v1.ApproveReplicaDeletionsResponse
+	7,  // 11: pontoon.admin.v1.StorageService.SwapStores:output_type -> pontoon.admin.v1.SwapStoresResponse
+	9,  // [9:12] is the sub-list for method output_type
+	6,  // [6:9] is the sub-list for method input_type
+	6,  // [6:6] is the sub-list for extension type_name
+	6,  // [6:6] is the sub-list for extension extendee
+	0,  // [0:6] is the sub-list for field type_name
 }
 
 func init() { file_pontoon_admin_v1_storage_proto_init() }
