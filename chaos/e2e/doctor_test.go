@@ -81,7 +81,8 @@ func (w *doctorCluster) fullDisk() {
 	n := w.Nodes[2]
 	n.Proc.AllowExit()
 	harness.MustFillDisk(w.T, w.dataOf(n), 10<<20)
-	w.Nodes[0].ExpectDiagnosis("problem disk node3 disk full", "problem node node3 not ready: disk full", "?warning config .*gc.untagged")
+	w.Nodes[0].ExpectDiagnosis("problem disk node3 disk full", "problem node node3 not ready: disk full", "?warning config .*gc.untagged",
+		"?warning quorum .*node3 has too little disk space")
 	n.Proc.Kill()
 	harness.MustFillDisk(w.T, w.dataOf(n), 1<<20)
 	n.Start()

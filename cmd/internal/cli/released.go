@@ -165,6 +165,9 @@ func (p releasedPrinter) prompt(cmd *cobra.Command, preview, _ string) error {
 }
 
 func (p releasedPrinter) startProgress() *progress {
+	if p.Progress == nil {
+		return &progress{}
+	}
 	show, end := p.Progress()
 	return &progress{draw: show, clear: end}
 }
