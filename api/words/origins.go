@@ -68,7 +68,7 @@ func (s problemSource) matches(origin *adminv1.ProblemOrigin) bool {
 func MatchProblems(problems []JobProblem, text string, origin *adminv1.ProblemOrigin) (out []int) {
 	text = strings.ReplaceAll(text, "\n", "; ")
 	for i, p := range problems {
-		isIdentical := text == p.Message || text == p.Message+": "+p.Advice
+		isIdentical := text == p.Message || strings.HasPrefix(text, p.Message+": ")
 		if isIdentical && origin != nil && p.ID != "" {
 			return []int{i}
 		}

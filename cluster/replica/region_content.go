@@ -107,15 +107,15 @@ func (r *Regions) findCopy(ctx context.Context, read meta.Read, s RegionStore, k
 	}
 	missing, err = isAbsent(ctx, s.Blobs, l.Layer)
 	if missing {
-		missing, err = l.isInOtherStore(ctx, s)
+		missing, err = l.isInOtherStore(ctx, s, nil)
 		return true, missing, err
 	}
 	return true, false, storeError(s.Region, err)
 }
 
 // isInOtherStore reports whether another store really has a layer that is recorded in s. The error is that of the stores that may
-// have it, but could not be checked.
-func (l regionLayer) isInOtherStore(ctx context.Context, s RegionStore) (_ bool, unchecked error) {
+// have it, but could not be checked. With a reader, it verifies the content.
+func (l regionLayer) isInOtherStore(ctx context.Context, s RegionStore, reader *paced.Reader) (_ bool, unchecked error) {
 	for _, other := range l.holders {
 		if other.ID == s.ID || !l.isIn(s.Region) {
 			continue
@@ -123,6 +123,11 @@ func (l regionLayer) isInOtherStore(ctx context.Context, s RegionStore) (_ bool,
 		absent, err := true, other.Err
 		if err == nil {
 			absent, err = isAbsent(ctx, other.Blobs, l.Layer)
+		}
+		if err == nil && !absent && reader != nil {
+			var fault paced.Fault
+			fault, err = reader.Check(ctx, other.Blobs, l.Layer)
+			absent = fault != paced.Intact
 		}
 		if err == nil && !absent {
 			return true, nil
@@ -144,7 +149,7 @@ func (r *Regions) dropMissingCopies(ctx context.Context, s RegionStore, reader *
 		if listing.Err != nil {
 			return storeError(s.Region, listing.Err)
 		}
-		missing, err := r.findReplaceable(ctx, s, page)
+		missing, err := r.findReplaceable(ctx, s, page, reader)
 		unchecked = cmp.Or(unchecked, err)
 		if len(missing) == 0 {
 			return nil
@@ -159,7 +164,7 @@ func (r *Regions) dropMissingCopies(ctx context.Context, s RegionStore, reader *
 }
 
 // findReplaceable returns the layers of a page that a store lacks and another has, also if it fails for some.
-func (r *Regions) findReplaceable(ctx context.Context, s RegionStore, page []ListedLayer) ([]paced.Layer, error) {
+func (r *Regions) findReplaceable(ctx context.Context, s RegionStore, page []ListedLayer, reader *paced.Reader) ([]paced.Layer, error) {
 	layers := make([]paced.Layer, len(page))
 	var checks errgroup.Group
 	checks.SetLimit(concurrentStats)
@@ -172,7 +177,7 @@ func (r *Regions) findReplaceable(ctx context.Context, s RegionStore, page []Lis
 			if err != nil {
 				return err
 			}
-			found, err := current.isInOtherStore(ctx, s)
+			found, err := current.isInOtherStore(ctx, s, reader)
 			if found {
 				layers[i] = l.Layer
 			}

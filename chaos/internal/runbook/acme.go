@@ -89,7 +89,7 @@ func orderByACME(plain *Site, p *docpage.Page) {
 	for _, h := range append(others, leader) {
 		h.MustRun(p.Command(1))
 	}
-	first.WaitForOutput("pontoon status", p.Code("problem certificate"))
+	first.WaitForOutput("pontoon status", p.Code("problem http.tls"))
 	first.WaitForOutput(p.Code("pontoon doctor"), "connection refused; the next is at")
 	s.ExpectServing(3, s.Hosts...)
 	s.StartPebble()

@@ -30,8 +30,9 @@ func (all findings) withJobs(list []*adminv1.JobHealth) (out findings) {
 		for _, i := range matches {
 			found[i] = true
 			p, merged := problems[i], proto.CloneOf(f)
-			isQuoted := len(matches) == 1 && strings.Contains(f.GetText(), p.Message)
-			if !isQuoted && p.ID != jobs.BucketSettings { // The job's list of bucket settings can be an hour older than the finding.
+			// With several nodes, the message may be that of another node.
+			keepsText := len(matches) == 1 && (len(p.Nodes) > 1 || strings.Contains(f.GetText(), p.Message))
+			if !keepsText && p.ID != jobs.BucketSettings { // The job's list of bucket settings can be an hour older than the finding.
 				merged.Text = p.Message
 			}
 			merged.Text = strings.TrimSuffix(merged.GetText(), ": "+p.Advice) + jobSuffix(p)
