@@ -26,7 +26,7 @@ var procedures = map[string]string{
 	"data-from-yesterday": `backup restore.*outdated\.md`,
 	"old-site-returns":    `cluster resume|take-ownership|claim-replica`,
 	"old-node-recovered":  `cluster resume|take-ownership|claim-replica`,
-	"recovery-rehearsed":  `take-ownership`,
+	"recovery-rehearsed":  `stop it.*cluster resume --discard-newer.*outdated\.md`,
 	"clone-booted":        `two histories.*outdated\.md`,
 	"staging-copied":      `claim-replica`,
 }
