@@ -1,6 +1,7 @@
 package drill
 
 import (
+	"bytes"
 	"maps"
 	"os"
 	"regexp"
@@ -96,7 +97,14 @@ func (r *pairRun) damage(v volume) {
 				backup = name
 			}
 		}
-		for _, name := range []string{tree.find(r.images[0].layer()), tree.find(other.layer()), backup} {
+		// An interrupted attempt can leave a second file with a layer's bytes. That file is garbage, and must not count as a copy.
+		var names []string
+		for _, name := range slices.Sorted(maps.Keys(tree)) {
+			if content := tree[name].content; bytes.Equal(content, r.images[0].layer()) || bytes.Equal(content, other.layer()) {
+				names = append(names, name)
+			}
+		}
+		for _, name := range append(names, backup) {
 			deletes := r.rng.IntN(3) == 0
 			switch {
 			case name == "":
