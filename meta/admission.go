@@ -1,6 +1,7 @@
 package meta
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -57,6 +58,8 @@ type Ruling struct {
 	brief string
 	// incomplete is true if the rule is not met and the search for revocations reached a limit.
 	incomplete bool
+	// awaitsScan is true if a scan of the image is expected to complete.
+	awaitsScan bool
 	// wanted are the verifications and scans that would resolve Pending. If there are none, the image is in no repository
 	// where it could be checked.
 	wanted []*metav1.Wanted
@@ -79,6 +82,8 @@ type evaluator struct {
 	repository string
 	// from is the source repository of a promotion. Its verification results also count.
 	from string
+	// newName is set for the preview of a rename. Its rules then apply to the content of repository.
+	newName string
 	// index is the log index of the command, and now is the wall time in Unix nanoseconds.
 	index uint64
 	now   int64
@@ -100,6 +105,9 @@ type evaluator struct {
 	statements map[string]*metav1.AttachmentReport
 	lineages   map[Digest]relatives
 }
+
+// ruleName returns the name that the patterns of rules must match.
+func (ev *evaluator) ruleName() string { return cmp.Or(ev.newName, ev.repository) }
 
 // strict reports whether checks fail closed, that is, deny when they reach a limit or cannot read their input. Tag moves
 // are strict only from cluster version 10 on, so that older log entries replay with their original results. Pulls are not

@@ -46,7 +46,11 @@ func (v *View) JudgePullOf(repository, tag string, d Digest, body []byte, now in
 	if len(rules) == 0 {
 		return Pull{}, v.err
 	}
-	ev := v.evaluatorWith(effective, repository, now)
+	p := v.evaluatorWith(effective, repository, now).evaluatePull(rules, tag, d, body)
+	return p, v.err
+}
+
+func (ev *evaluator) evaluatePull(rules []admissionRule, tag string, d Digest, body []byte) Pull {
 	ev.pulling, ev.pulled, ev.pulledBody = true, d, body
 	tags, cut := ev.tagsOfPull(rules, tag, d)
 	var p Pull
@@ -69,12 +73,12 @@ func (v *View) JudgePullOf(repository, tag string, d Digest, body []byte, now in
 		}
 	}
 	if (len(failed) > 0 || p.FailOpen != "") && ev.isAttachment(d) {
-		return Pull{Evaluated: true}, v.err
+		return Pull{Evaluated: true}
 	}
 	if len(failed) > 0 {
-		p.report(repository+"@"+d.String(), failed)
+		p.report(ev.repository+"@"+d.String(), failed)
 	}
-	return p, v.err
+	return p
 }
 
 // RulingsByDigest is like Rulings, but evaluates only the rules that apply to a pull of the manifest by digest.

@@ -152,46 +152,6 @@ func (v *View) Judged(repository string, d Digest, now int64) (out []Judged, err
 	return out, v.err
 }
 
-// TagCursor is the last tag that WalkTags has visited. The zero value starts at the beginning.
-type TagCursor struct{ Repository, Tag string }
-
-// WalkTags calls each for up to n tags after the cursor, and advances the cursor. It visits the repositories that start
-// with prefix and for which include returns true. It skips fallback tags, but they and the repositories count toward n.
-// done is true if there are no more tags.
-func (v *View) WalkTags(
-	at *TagCursor, prefix string, include func(repository string) bool, n int, each func(repository string, tag TagItem) error,
-) (done bool, err error) {
-	if at.Repository < prefix {
-		*at = TagCursor{Repository: prefix} // the prefix may itself be a repository
-	}
-	for ; n > 0; n-- {
-		if at.Repository != "" && include(at.Repository) {
-			tags, more, err := v.Tags(at.Repository, at.Tag, n)
-			if err != nil && KindOf(err) != metav1.Kind_KIND_UNKNOWN {
-				return false, err
-			}
-			for _, tag := range tags {
-				at.Tag, n = tag.Name, n-1
-				if SubjectOfTag(tag.Name) != "" {
-					continue
-				}
-				if err := each(at.Repository, tag); err != nil {
-					return false, err
-				}
-			}
-			if more {
-				return false, nil
-			}
-		}
-		names, _, err := v.Repositories(at.Repository, 1)
-		if err != nil || len(names) == 0 || !strings.HasPrefix(names[0], prefix) {
-			return true, err
-		}
-		*at = TagCursor{Repository: names[0]}
-	}
-	return false, nil
-}
-
 // Unwatched returns the names of the vulnerability policies in p that have a pattern which no scanner covers.
 func (v *View) Unwatched(p *metav1.VerdictPolicy) (gates []string, err error) {
 	for _, g := range unwatched(p, v.scannedPatterns()) {

@@ -65,10 +65,7 @@ func (b *writeBuffer) get(key, buf []byte) ([]byte, bool, error) {
 // scan merges the buffered writes with the underlying rows. fn may write, and sees the rows as they were when the scan
 // began.
 func (b *writeBuffer) scan(low, high []byte, fn func(key, value []byte) bool) (err error) {
-	buffered := b.within(low, high)
-	if b.earlier != nil {
-		buffered = b.earlier.beneath(buffered, low, high)
-	}
+	buffered := b.uncommitted(low, high)
 	it, err := b.base.Iterate(low, high)
 	if err != nil {
 		return err
@@ -97,6 +94,14 @@ func (b *writeBuffer) scan(low, high []byte, fn func(key, value []byte) bool) (e
 		}
 	}
 	return nil
+}
+
+// uncommitted is like within, but includes the earlier writes of a Draft.
+func (b *writeBuffer) uncommitted(low, high []byte) []write {
+	if b.earlier != nil {
+		return b.earlier.beneath(b.within(low, high), low, high)
+	}
+	return b.within(low, high)
 }
 
 // within returns the buffered writes in [low, high), sorted by key.

@@ -77,6 +77,7 @@ func TestMovedHistoryExemptsNoTagFromANewRule(t *testing.T) {
 func TestOnlyTheOperatorMovesARepositoryOutOfTheOperatorsRules(t *testing.T) {
 	for name, rule := range map[string]string{
 		"policy g":         `set_verdict_policy {revision: 1 policy {gates {name: "g" repositories: "a/app" severity: SEVERITY_HIGH}}}`,
+		"replication a/m":  `create_mirror {name: "a/m" rule {repositories: "a/app" remote: "far" remote_repositories: "a/app"}}`,
 		"scanner s":        `set_scanners {scanners {name: "s" repositories: "a/app"}}`,
 		"revocation of":    `set_revocation {revocation {what: REVOKED_KEY id: ` + quoted(sumOf("k")) + ` repositories: "a/app" reason: "leaked"}}`,
 		"retention rule":   `set_retention {policy {rules {name: "r" repositories: "a/**" except_repositories: "a/new" tags: "*" keep_always: true}}}`,
@@ -85,6 +86,7 @@ func TestOnlyTheOperatorMovesARepositoryOutOfTheOperatorsRules(t *testing.T) {
 		const start = `start_rename {from: "a/app" repository: "a/new"}`
 		c := newAdmissionFixture(t, twoSigners)
 		c.image("one")
+		c.must(c.text(`put_remote {remote {name: "far" url: "https://far.example.com"}}`))
 		as := c.withUsers()
 		as("lead")
 		c.must(c.text(start))

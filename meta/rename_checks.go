@@ -6,7 +6,6 @@ import (
 	"slices"
 
 	"github.com/pontoon-registry/pontoon/meta/policy"
-	"github.com/pontoon-registry/pontoon/meta/retention"
 	"github.com/pontoon-registry/pontoon/meta/units"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
@@ -48,47 +47,26 @@ func (r renamer) checkNotFrozen() (err error) {
 }
 
 // checkRulesKept rejects a rename that takes the repository out of a rule which the user could not delete.
-func (r renamer) checkRulesKept() (err error) {
+func (r renamer) checkRulesKept() error {
 	if policy.Covers(r.row.GetAuthority(), policy.Everything) {
 		return nil
 	}
-	t := r.tx
-	leaves := func(patterns ...string) bool {
-		return policy.Covers(patterns, r.from) && !policy.Covers(patterns, r.to)
-	}
-	check := func(left bool, rule, owner string) {
-		if left && err == nil && !policy.Covers(r.row.GetAuthority(), owner) {
-			err = Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_POLICY,
-				"%s applies to %s but not to %s, so only an admin of %s can make this move", rule, r.from, r.to, owner)
+	for _, rule := range r.tx.rulesOnlyOf(r.from, r.to, r.from) {
+		if r.tx.system.GetVersion() >= versionOfScaling {
+			rule.owners = slices.Concat(rule.owners, rule.addedOwners)
+		}
+		if rule.Kind == revocationKind {
+			rule.Kind = "the revocation of"
+		}
+		for _, owner := range rule.owners {
+			if !policy.Covers(r.row.GetAuthority(), owner) {
+				return Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_POLICY,
+					"%s %s applies to %s but not to %s, so only an admin of %s can make this move",
+					rule.Kind, rule.Name, r.from, r.to, owner)
+			}
 		}
 	}
-	for _, p := range t.rules.Protections(r.from, "") {
-		for _, owner := range p.GetOwner() {
-			check(leaves(p.GetRepositories()...), "tag protection "+p.GetName(), owner)
-		}
-	}
-	for _, rule := range admissionRules(t.policyOf(r.from), t.system, r.from) {
-		owner := namePrefix(policyProject(rule.GetName())) + policy.Everything
-		check(leaves(rule.GetRepositories()...), "policy "+rule.GetName(), owner)
-	}
-	for _, v := range t.allRevocations(math.MaxInt) {
-		d := Digest(v.GetId())
-		applies := v.GetWhat() != metav1.Revoked_REVOKED_IMAGE || t.manifest(r.from, d) != nil || t.held(t.life(r.from), d) != nil
-		check(applies && leaves(v.GetRepositories()), "the revocation of "+RevokedName(v), v.GetAuthority())
-	}
-	for _, s := range t.scanners() {
-		check(leaves(s.GetRepositories()...), "scanner "+s.GetName(), policy.Everything)
-	}
-	rules := t.retentionPolicy().GetRules()
-	reserved := reservedRules(rules, t.retentionState())
-	for _, rule := range rules {
-		covers := func(name string) bool {
-			return policy.Covers(rule.GetRepositories(), name) && !policy.Covers(rule.GetExceptRepositories(), name)
-		}
-		name := retention.FullName(rule)
-		check(reserved[name] && covers(r.from) && !covers(r.to), "retention rule "+name, policy.Everything)
-	}
-	return err
+	return nil
 }
 
 // gainsRule reports whether an admission rule applies to a tag only under the new name.

@@ -210,19 +210,22 @@ func (r Retention) applyOverrides(repository string, t *retention.Tag, pinned bo
 		return
 	}
 	unscheduled := r.State.GetSchedule() != "" && r.State.GetScheduled().GetIndex() < t.Revision
+	var pin error
+	if pinned {
+		pin = pins{&r.v.rows, repository, r.v.now()}.checkImage(false, Digest(t.Image))
+	}
+	age := r.v.ClusterTime() - t.Pushed
 	switch protection := deletionProtection(r.v.rules, cmp.Or(r.newName, repository), t.Name); {
 	case protection != "":
 		t.Verdict = retention.Verdict{Rule: protection, Reason: "protected from deletion"}
 	case frozen != nil:
 		t.Verdict = retention.Verdict{Reason: frozen.Error()}
-	case t.Restored && !r.once && (unscheduled || r.v.ClusterTime()-t.Pushed < units.Day):
-		t.Verdict = retention.Verdict{Reason: "restored lately"}
-	case t.Adopted && !r.once && r.v.ClusterTime()-t.Pushed < AdoptedStay:
-		t.Verdict = retention.Verdict{Reason: "adopted within " + units.Duration(AdoptedStay)}
-	case pinned:
-		if err := (pins{&r.v.rows, repository, r.v.now()}).checkImage(false, Digest(t.Image)); err != nil {
-			t.Verdict = retention.Verdict{Reason: err.Error()}
-		}
+	case pin != nil:
+		t.Verdict = retention.Verdict{Reason: pin.Error()}
+	case t.Restored && !r.once && (unscheduled || age < units.Day):
+		t.Verdict = retention.Verdict{Reason: "restored lately", Delay: max(units.Day-age, 1)}
+	case t.Adopted && !r.once && age < AdoptedStay:
+		t.Verdict = retention.Verdict{Reason: "adopted within " + units.Duration(AdoptedStay), Delay: AdoptedStay - age}
 	}
 }
 

@@ -122,10 +122,10 @@ func (r Retention) replacedVerdict(repository string, image *replacedImage, rule
 	}
 	switch confirmedSinceLost := image.row.GetConfirmed() > image.lost.GetClusterTime(); {
 	case image.row.GetPushed().GetIndex() > image.lost.GetIndex() && !r.once && age < units.Day:
-		return retention.Verdict{Reason: "restored or pushed again within a day"}
+		return retention.Verdict{Reason: "restored or pushed again within a day", Delay: units.Day - age}
 	case age < grace && (confirmedSinceLost || r.v.settings().GetSparseIndexes()):
 		// The grace period protects a push in progress (GC-8).
-		return retention.Verdict{Reason: "a push may still need it, for up to " + units.Duration(grace)}
+		return retention.Verdict{Reason: "a push may still need it, for up to " + units.Duration(grace), Delay: grace - age}
 	}
 	return retention.Verdict{
 		Remove:   true,

@@ -66,7 +66,8 @@ func (ev *evaluator) suppressed(platform Digest, scanner string, f *metav1.Findi
 		}
 		ev.statements[key] = ev.attachments(ev.repository, platform, scanner)
 	}
-	return WithStatement(ev.statements[key], f).GetVexHonoured()
+	applies := ev.newName == "" || ev.statements[key].GetTrusted() // see promoteAttachments
+	return applies && WithStatement(ev.statements[key], f).GetVexHonoured()
 }
 
 // ReportIn returns a scan report as one repository sees it: with that repository's documents, and without the

@@ -60,7 +60,7 @@ func (ev *evaluator) exemption(all []*metav1.Exemption, image, platform Digest, 
 	i, _ := slices.BinarySearchFunc(all, id, byVulnerability)
 	for ; i < len(all) && byVulnerability(all[i], id) == 0; i++ {
 		e, exempted := all[i], Digest(all[i].GetDigest())
-		if ev.now < e.GetUntil() && policy.Covers([]string{e.GetRepositories()}, ev.repository) &&
+		if ev.now < e.GetUntil() && policy.Covers([]string{e.GetRepositories()}, ev.ruleName()) &&
 			cmp.Or(e.GetPackage(), f.GetPackage()) == f.GetPackage() &&
 			(exempted == "" || exempted == image || exempted == platform || ev.contains(exempted, platform)) {
 			return e
@@ -100,7 +100,7 @@ func (ev *evaluator) deniesProjectExemptions(g *metav1.Gate) bool {
 
 // projectExemptions returns the exemptions in the repository's project, or only those that registry-wide admins created.
 func (ev *evaluator) projectExemptions(onlyByRegistryAdmins bool) []*metav1.Exemption {
-	all := ev.exemptions(ev.repository)
+	all := ev.exemptions(ev.ruleName())
 	if !onlyByRegistryAdmins {
 		return all
 	}

@@ -41,7 +41,8 @@ func (ev *evaluator) checkVulnerabilities(rule *metav1.Gate, d Digest) Ruling {
 		sc.enough = 1
 	}
 	gaps := sc.findGaps(sc.checkReports())
-	sc.Unscanned = gaps.missing != "" || gaps.waiting != ""
+	sc.awaitsScan = gaps.waiting != ""
+	sc.Unscanned = gaps.missing != "" || sc.awaitsScan
 	switch reason := sc.denial(); {
 	case reason != "":
 		sc.Standing, sc.Why = Unmet, reason
@@ -66,7 +67,7 @@ func (sc *scanCheck) checkReports() map[Digest][]scanResult {
 		readReport = sc.effectiveReport
 	}
 	for _, s := range sc.scanners() {
-		if !appliesTo(s.GetRepositories(), sc.repository) {
+		if !appliesTo(s.GetRepositories(), sc.ruleName()) {
 			continue
 		}
 		for _, platform := range sc.tree(sc.image).leaves {

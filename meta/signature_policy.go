@@ -272,7 +272,7 @@ func (ev *evaluator) evaluateSigner(s *metav1.Signer, info *signatureInfo) signe
 	switch {
 	case info.revoked != nil:
 		return signerResult{standing: Unmet, reason: revocationReason(info.revoked)}
-	case !trustedIn(s, ev.repository):
+	case !trustedIn(s, ev.ruleName()):
 		return signerResult{standing: Unmet, reason: s.GetName() + " is not a trusted signer in this repository"}
 	}
 	reason, stale := "", make([]bool, len(info.verdicts))

@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -9,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/pontoon-registry/pontoon/api/words"
 	"github.com/pontoon-registry/pontoon/meta"
 	"github.com/pontoon-registry/pontoon/meta/policy"
 	"github.com/pontoon-registry/pontoon/meta/retention"
@@ -16,28 +18,22 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// previewTimeout limits the evaluation of a plan's policies, and that of its retention rules. The plan's View stays open meanwhile.
-const previewTimeout = 30 * time.Second
+// previewTimeout limits an evaluation during which one View stays open, and pagedPreviewTimeout one with a View for each page.
+const previewTimeout, pagedPreviewTimeout = 30 * time.Second, 10 * time.Minute
 
 // consequences holds the warnings about the effect of a plan on existing tags.
 type consequences struct {
 	// severe are about denied pulls, deleted tags and incomplete evaluations. They are listed before minor.
 	severe, minor []string
+	pulls         *adminv1.PullComparison
 }
 
-// previewConsequences evaluates the existing tags in the state that the plan leaves. It uses policyPreview and planCall, like the
+// previewConsequences evaluates the existing tags in the state that the plan leaves. It uses pullPreview and planCall, like the
 // calls that set one policy. A retry reuses the result, because a long evaluation would cause the next conflict.
 func previewConsequences(ctx context.Context, p *objectPlan) error {
 	if p.consequences == nil {
 		p.consequences = &consequences{}
-		projects := slices.Sorted(maps.Keys(groupByProject(p.changesOf(verdictKinds...))))
-		err := p.previewEach(ctx, projects, p.previewPolicy, "more pulls may be denied: see `pontoon policy apply --dry-run FILE`")
-		if err != nil {
-			return err
-		}
-		err = p.previewEach(ctx, p.retentionPatterns(), p.previewRetention,
-			"more tags may be deleted: see `pontoon retention plan --rules FILE`")
-		if err != nil {
+		if err := cmp.Or(p.previewPulls(ctx), p.previewDeletions(ctx)); err != nil {
 			return err
 		}
 	}
@@ -45,22 +41,19 @@ func previewConsequences(ctx context.Context, p *objectPlan) error {
 	if more := len(all) - maxProblems; more > 0 {
 		all = append(all[:maxProblems], fmt.Sprintf("%d more warnings about policies and retention are not shown", more))
 	}
+	p.out.Pulls = p.consequences.pulls
 	p.out.Warnings = slices.Concat(all, p.out.GetWarnings())
 	return nil
 }
 
-// previewEach calls preview for each scope. After a timeout, it adds a warning that ends with risk.
-func (p *objectPlan) previewEach(ctx context.Context, scopes []string, preview func(context.Context, string) error, risk string) error {
-	timeout := previewTimeout
-	if deadline, ok := ctx.Deadline(); ok {
-		timeout = min(timeout, time.Until(deadline)/3)
-	}
-	limited, cancel := context.WithTimeout(ctx, timeout)
+func (p *objectPlan) previewDeletions(ctx context.Context) error {
+	limited, cancel := limitPreview(ctx, previewTimeout)
 	defer cancel()
-	for _, scope := range scopes {
-		err := preview(limited, scope)
+	for _, pattern := range p.retentionPatterns() {
+		err := p.previewRetention(limited, pattern)
 		if errors.Is(err, context.DeadlineExceeded) {
-			p.consequences.severe = slices.Insert(p.consequences.severe, 0, "there are too many tags to evaluate in time, so "+risk)
+			p.consequences.severe = slices.Insert(p.consequences.severe, 0,
+				"there are too many tags to evaluate in time, so more tags may be deleted: see `pontoon retention plan --rules FILE`")
 			return nil
 		}
 		if err != nil {
@@ -70,22 +63,24 @@ func (p *objectPlan) previewEach(ctx context.Context, scopes []string, preview f
 	return nil
 }
 
-// previewPolicy reports the tags that violate the policy of a project, or of the registry if project is empty. If the evaluation
-// fails, it reports the tags so far.
-func (p *objectPlan) previewPolicy(ctx context.Context, project string) error {
-	next, err := verdictPolicyOf(p.view.View, project)
-	if err != nil {
-		return err
+func (p *objectPlan) previewPulls(ctx context.Context) (err error) {
+	preview := p.verdicts.newPullPreview(func(fn func(callerView) error) error { return fn(p.before) })
+	preview.draft = p.view.View
+	p.consequences.pulls, err = preview.run(ctx, previewTimeout)
+	p.consequences.severe = slices.Clone(p.consequences.pulls.GetSummary())
+	for _, project := range slices.Sorted(maps.Keys(preview.violations)) {
+		p.warnOfViolations(project, preview.violations[project])
 	}
-	effect := &adminv1.SetVerdictPolicyResponse{}
-	preview := p.verdicts.newPreview(project, next, effect)
-	preview.view = func(fn func(callerView) error) error { return fn(p.view) }
-	err = preview.run(ctx)
+	return err
+}
 
-	text := fmt.Sprintf("policy of %s: %d of %d existing tags would not pass", policyScope(project), effect.GetUnmet(), effect.GetTags())
+// warnOfViolations reports the images that violate the policy of a project, or of the registry if project is empty.
+func (p *objectPlan) warnOfViolations(project string, effect *adminv1.SetVerdictPolicyResponse) {
+	text := fmt.Sprintf("policy of %s: %d of %d existing tags and untagged images would not pass",
+		policyScope(project), effect.GetUnmet(), effect.GetTags()+effect.GetUntagged())
 	var examples []string
-	for _, tag := range effect.GetExamples() {
-		examples = append(examples, tag.GetRepository()+":"+tag.GetTag())
+	for _, image := range effect.GetExamples() {
+		examples = append(examples, words.ImageName(image))
 	}
 	text += formatExamples(examples, effect.GetUnmet())
 	if effect.GetPending() > 0 {
@@ -98,7 +93,6 @@ func (p *objectPlan) previewPolicy(ctx context.Context, project string) error {
 	case effect.GetUnmet()+effect.GetPending() > 0:
 		p.consequences.minor = append(p.consequences.minor, text)
 	}
-	return err
 }
 
 // retentionPatterns returns disjoint patterns of the repositories whose retention changes, and that the caller may review. They
@@ -113,6 +107,12 @@ func (p *objectPlan) retentionPatterns() (outermost []string) {
 	}
 	for _, c := range p.changesOf(metav1.ObjectKind_OBJECT_KIND_RETENTION_SCHEDULE) {
 		patterns = append(patterns, retention.Scope(strings.TrimPrefix(c.name, meta.EachProject)))
+	}
+	for _, c := range p.changes { // retention deletes the tags that a protection no longer keeps
+		patterns = append(patterns, c.stored.GetTagProtection().GetRepositories()...)
+		if c.stored.GetImmutableTags() != nil {
+			patterns = append(patterns, retention.Scope(firstComponent(c.name)))
+		}
 	}
 	slices.Sort(patterns) // a pattern directly precedes those that it covers
 	for _, pattern := range patterns {

@@ -46,3 +46,35 @@ func TestApplyReportsAnIncompletePreview(t *testing.T) {
 		t.Errorf("got %v, %v", res, err)
 	}
 }
+
+func TestApplyShowsTheTagsThatOnlyADeletedProtectionKept(t *testing.T) {
+	f := newTrashFixture(t)
+	f.push("v1")
+	f.want("root", "ApplyObjects", objectsOf("", deleteAllObject, "{'name':'pay/all','immutableTags':{'tags':['*'],'delete':['nobody']}}"))
+	f.want("root", "ApplyObjects", objectsOf(dry+","+pruning, deleteAllObject), "a run would delete", ":v1")
+}
+
+func TestApplyCountsThePullsThatItDidNotCompare(t *testing.T) {
+	f := newTrashFixture(t)
+	f.push("v1", "v2", "v3")
+	client := objectClient{newObjectService(Config{Ledger: f.ledger, Users: fixtureUsers, Signatures: &Signatures{}}), f.accessFixture}
+	client.verdicts.Rest = func(context.Context) func() error {
+		return func() error { return context.DeadlineExceeded }
+	}
+	res, err := client.apply("root", objectsOf("", "{'name':'pay/g','vulnerabilityRule':{'repositories':['pay/**'],'severity':'SEVERITY_HIGH','refusePulls':true}}"))
+	if err != nil || res.GetPulls().GetUnchecked() < 2 || !strings.Contains(strings.Join(res.GetWarnings(), "\n"), "not compared") {
+		t.Errorf("got %v, %v", res, err)
+	}
+}
+
+func TestPreviewsShowDeletionsThatOnlyAGracePeriodDelays(t *testing.T) {
+	f := newTrashFixture(t)
+	f.push("a", "v1")
+	f.want("lead", "RemoveTag", "{'repository':'pay/app','tag':'a'}")
+	f.want("lead", "Restore", tagA+"}")
+	keepReleases := strings.Replace(keepAllObject, "'*'", "'v*'", 1)
+	want := []string{"only a grace period keeps", "1 (pay/app:a)", "!deletes nothing"}
+	f.want("lead", "ApplyObjects", objectsOf("", deleteAllObject, keepReleases), want...)
+	f.want("root", "PlanRetention", "", want...)
+	f.want("root", "RenameRepository", "{'repository':'pay/app','newName':'pay/new','dryRun':true}", "1 (pay/new:a)")
+}

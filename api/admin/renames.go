@@ -14,7 +14,7 @@ import (
 
 // renameService implements RenameService.
 type renameService struct {
-	historyService
+	verdictService
 	access         *accessService
 	readOnly       error
 	hasTokenServer bool
@@ -50,6 +50,11 @@ func (s renameService) RenameRepository(
 		}
 		return err
 	})
+	if err == nil && out.GetPreview() != nil {
+		pulls := s.newPullPreview(func(fn func(callerView) error) error { return viewAsCaller(ctx, s.ledger, from, fn) })
+		pulls.rename = start.GetStartRename()
+		out.Preview.Pulls, err = pulls.run(ctx, pagedPreviewTimeout)
+	}
 	if err != nil || req.GetDryRun() || out.GetId() != 0 {
 		return out, err
 	}

@@ -98,20 +98,24 @@ func (p renamePreview) addRetention(out *adminv1.RenamePreview) error {
 	for _, v := range expiring[:min(len(expiring), maxExpiring)] {
 		out.Expiring = append(out.Expiring, v.Name)
 	}
+	var delayed delayedDeletions
+	for _, v := range plan.Verdicts {
+		delayed.add(p.to, v)
+	}
+	out.Warnings = append(out.Warnings, delayed.warnings()...)
 	return err
 }
 
 func (p renamePreview) addMatches(out *adminv1.RenamePreview) error {
-	add := func(kind, name, pattern string) {
-		before, after := repoPattern(pattern).covers(p.from), repoPattern(pattern).covers(p.to)
-		if before != after && p.rights.Allows(policy.Administer, pattern) {
-			out.Matches = append(out.Matches, &adminv1.MatchChange{Kind: kind, Name: name, Starts: after})
+	lost, gained, err := p.CompareRules(p.from, p.to)
+	for i, rule := range slices.Concat(lost, gained) {
+		if len(rule.Private) == 0 || p.rights.Allows(policy.Administer, rule.Private...) {
+			out.Matches = append(out.Matches, &adminv1.MatchChange{Kind: rule.Kind, Name: rule.Name, Starts: i >= len(lost)})
 		}
 	}
 	mirrors, mirrorErr := p.Mirrors().All()
 	for _, m := range mirrors {
 		pattern := m.GetRule().GetRepositories()
-		add("replication", m.GetName(), pattern)
 		if !repoPattern(pattern).covers(p.from) || !p.rights.Allows(policy.Administer, pattern) {
 			continue
 		}
@@ -120,10 +124,6 @@ func (p renamePreview) addMatches(out *adminv1.RenamePreview) error {
 			warning = "replication rule %s can no longer pull into %s, and reports failures while its source has that repository"
 		}
 		out.Warnings = append(out.Warnings, fmt.Sprintf(warning, m.GetName(), p.from))
-	}
-	webhooks, err := p.Webhooks().All()
-	for _, w := range webhooks {
-		add("webhook", w.GetName(), w.GetRepositories())
 	}
 	return cmp.Or(mirrorErr, err)
 }

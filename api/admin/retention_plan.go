@@ -46,6 +46,32 @@ type planCall struct {
 	frozen error
 	// undated and unverified count the tags whose rank by push time is uncertain.
 	undated, unverified int
+	delayed             delayedDeletions
+}
+
+// delayedDeletions collects the tags and replaced images that only a grace period keeps.
+type delayedDeletions struct {
+	count, shortest int64
+	examples        []string
+}
+
+func (d *delayedDeletions) add(repository string, v *meta.Verdict) {
+	if v.Delay == 0 {
+		return
+	}
+	d.count++
+	d.shortest = min(cmp.Or(d.shortest, v.Delay), v.Delay)
+	if d.count <= maxExamples {
+		d.examples = append(d.examples, repository+":"+v.Name)
+	}
+}
+
+func (d *delayedDeletions) warnings() []string {
+	if d.count == 0 {
+		return nil
+	}
+	return []string{fmt.Sprintf("tags and images that only a grace period keeps, and that retention would delete from %s: %d%s",
+		time.Now().Add(time.Duration(d.shortest)).UTC().Format(time.DateOnly), d.count, formatExamples(d.examples, d.count))}
 }
 
 // ruleCount counts the tags that a rule matches, and how many of them are deleted.
@@ -53,6 +79,8 @@ type ruleCount struct {
 	matched, removed int
 	// overruled is the name of a rule that keeps a tag which this rule would delete.
 	overruled string
+	// deletesLater is true if the rule matches a tag that is kept for now, but not by another rule.
+	deletesLater bool
 	// unmatched holds the rule's tag exceptions that have matched no tag so far.
 	unmatched []string
 }
@@ -98,8 +126,8 @@ func (p *planCall) run(view viewFunc, send func(*adminv1.PlanRetentionResponse) 
 	if err != nil {
 		return err
 	}
-	if p.frozen != nil && p.GetOnce() != nil {
-		if p.summary.GetRemoved() == 0 {
+	if p.frozen != nil {
+		if p.GetOnce() != nil && p.summary.GetRemoved() == 0 {
 			return p.frozen
 		}
 		p.warnf("frozen tags are kept: %v", p.frozen)
@@ -202,6 +230,7 @@ func (p *planCall) sendVerdicts(j meta.Judgement, send func(*adminv1.PlanRetenti
 		out.Verdicts = out.Verdicts[:0]
 		for _, v := range chunk {
 			p.count(j, v)
+			p.delayed.add(j.Repository, v)
 			if v.Remove || !p.GetOnlyRemoved() {
 				out.Verdicts = append(out.Verdicts, &adminv1.Verdict{
 					Repository: j.Repository, Tag: v.Name, Digest: meta.Digest(v.Image).String(), Revision: v.Revision,
@@ -251,9 +280,12 @@ func (p *planCall) count(j meta.Judgement, v *meta.Verdict) {
 			continue
 		}
 		c.matched++
-		if v.Remove {
+		switch {
+		case v.Remove:
 			c.removed++
-		} else if rule.DeleteAfter != nil && v.Rule != rule.GetName() {
+		case v.Rule == "" || v.Rule == rule.GetName():
+			c.deletesLater = true
+		case rule.DeleteAfter != nil:
 			c.overruled = cmp.Or(c.overruled, v.Rule)
 		}
 	}
@@ -261,10 +293,11 @@ func (p *planCall) count(j meta.Judgement, v *meta.Verdict) {
 
 // addWarnings adds warnings about likely mistakes to the summary.
 func (p *planCall) addWarnings() {
+	p.summary.Warnings = append(p.delayed.warnings(), p.summary.Warnings...)
 	for _, full := range slices.SortedFunc(maps.Keys(p.rules), func(a, b string) int { return cmp.Compare(p.labels[a], p.labels[b]) }) {
 		if name, c := p.labels[full], p.rules[full]; c.matched == 0 {
 			p.warnf("rule %s matches no tag", name)
-		} else if c.removed == 0 && c.overruled != "" {
+		} else if c.removed == 0 && c.overruled != "" && !c.deletesLater {
 			p.warnf("rule %s deletes nothing: rule %s keeps the tags that it matches, and keep rules override delete rules",
 				name, c.overruled)
 		} else if p.GetOnce() == nil { // a one-off rule yields no verdicts for the tags that it excepts

@@ -52,7 +52,9 @@ func newServices(c Config) []service {
 		serve(adminv1connect.NewProxyServiceHandler)(proxyService{c.Ledger, c.Fetcher}),
 		serve(adminv1connect.NewQuotaServiceHandler)(quotaService{c.Ledger}),
 		serve(adminv1connect.NewRemoteServiceHandler)(newRemoteService(c)),
-		serve(adminv1connect.NewRenameServiceHandler)(renameService{history, newAccessService(c), c.ReadOnly, c.HasTokenServer}),
+		serve(adminv1connect.NewRenameServiceHandler)(renameService{
+			verdictService{history, c.Signatures}, newAccessService(c), c.ReadOnly, c.HasTokenServer,
+		}),
 		serve(adminv1connect.NewRepositoryServiceHandler)(&repositoryService{history, images, c.ReadOnly}),
 		serve(adminv1connect.NewResumeServiceHandler)(resumeService{c.Ledger, c.Sides, c.Members}),
 		serve(adminv1connect.NewRetentionServiceHandler)(retentionService{history}),

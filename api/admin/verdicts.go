@@ -35,6 +35,10 @@ func (s verdictService) ListVerdicts(ctx context.Context, req *adminv1.ListVerdi
 	if err := cmp.Or(patternErr, tooLarge, err); err != nil {
 		return nil, err
 	}
+	set := meta.TaggedImages
+	if req.GetUntagged() {
+		set = meta.ListedImages
+	}
 	var at meta.TagCursor
 	at.Repository, at.Tag, _ = strings.Cut(req.GetPageToken(), ":")
 	out, now, throttle := &adminv1.ListVerdictsResponse{}, time.Now().UnixNano(), s.throttle(ctx)
@@ -43,14 +47,16 @@ func (s verdictService) ListVerdicts(ctx context.Context, req *adminv1.ListVerdi
 	}
 	return out, viewAsCaller(ctx, s.ledger, in.name(), func(v callerView) error {
 		include := func(name string) bool { return in.covers(name) && v.rights.Allows(policy.Pull, name) }
-		each := func(repository string, tag meta.TagItem) error {
-			d := meta.Digest(tag.GetDigest())
-			line, err := tagVerdict(v.View, repository, tag.Name, d, now)
+		each := func(image meta.Image) (err error) {
+			line, _ := tagSummary(v.View, image.Repository, image.Tag, image.Digest, now) // the View retains a storage error
+			line.Rulings, err = imageRulings(v.View, image, now)
 			keep := err == nil && matchesVerdictFilter(req, minSeverity, line)
 			if keep && req.GetVulnerability() != "" {
-				keep, err = hasFinding(v.View, repository, d, req.GetVulnerability(), throttle)
+				keep, err = hasFinding(v.View, image.Repository, image.Digest, req.GetVulnerability(), throttle)
 			}
-			if keep {
+			if keep && image.Untagged {
+				out.Untagged = append(out.Untagged, line)
+			} else if keep {
 				out.Tags = append(out.Tags, line)
 			}
 			return cmp.Or(err, throttle())
@@ -60,7 +66,7 @@ func (s verdictService) ListVerdicts(ctx context.Context, req *adminv1.ListVerdi
 			if next := prefixes.From(at.Repository); next != at.Repository {
 				at = meta.TagCursor{Repository: next}
 			}
-			return v.WalkTags(&at, in.prefix(), include, n, each)
+			return v.WalkImages(&at, set, in.prefix(), include, n, each)
 		}
 		done, err := walk(n)
 		for !done && err == nil && !include(at.Repository) { // a page token must not reveal a hidden repository
@@ -137,6 +143,16 @@ func tagVerdict(v *meta.View, repository, tag string, d meta.Digest, now int64) 
 	rulings, err := v.Rulings(repository, tag, d, now)
 	out.Rulings = rulingsOf(rulings)
 	return out, cmp.Or(readErr, err)
+}
+
+// imageRulings evaluates the rules of an image's tag, or those of a pull by digest if it has none.
+func imageRulings(v *meta.View, image meta.Image, now int64) ([]*adminv1.Ruling, error) {
+	if image.Tag == "" {
+		all, err := v.RulingsByDigest(image.Repository, image.Digest, now)
+		return rulingsOf(all), err
+	}
+	all, err := v.Rulings(image.Repository, image.Tag, image.Digest, now)
+	return rulingsOf(all), err
 }
 
 // tagSummary is like tagVerdict without the rules, so it reads no vulnerabilities.

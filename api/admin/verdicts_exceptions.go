@@ -61,11 +61,20 @@ func (s verdictService) SetExemption(ctx context.Context, req *adminv1.SetExempt
 	}
 	c := &metav1.Command{Kind: &metav1.Command_SetExemption{SetExemption: &metav1.SetExemption{Exemption: row}}}
 	out := &adminv1.SetExemptionResponse{}
-	return out, s.proposeException(ctx, c, row.GetRepositories(), e.GetDigest(), &row.Digest, func(v callerView) {
+	err := s.prepareException(ctx, c, row.GetRepositories(), e.GetDigest(), &row.Digest, func(v callerView) {
 		stored := proto.CloneOf(row)
 		stored.ByRegistryAdmin = v.rights.Allows(policy.Administer, policy.Everything)
 		out.Exemption = exemptionOf(v.View, stored)
 	})
+	switch {
+	case err != nil:
+	case req.GetDryRun():
+		view := func(fn func(callerView) error) error { return viewAsCaller(ctx, s.ledger, row.GetRepositories(), fn) }
+		out.Pulls, err = s.newPullPreview(view, c).run(ctx, pagedPreviewTimeout)
+	default:
+		_, err = propose(ctx, s.ledger, c)
+	}
+	return out, err
 }
 
 func (s verdictService) SetRevocation(ctx context.Context, req *adminv1.SetRevocationRequest) (*adminv1.SetRevocationResponse, error) {
@@ -89,7 +98,11 @@ func (s verdictService) SetRevocation(ctx context.Context, req *adminv1.SetRevoc
 	}
 	c := &metav1.Command{Kind: &metav1.Command_SetRevocation{SetRevocation: &metav1.SetRevocation{Revocation: row, Lift: req.GetLift()}}}
 	out := &adminv1.SetRevocationResponse{}
-	return out, s.proposeException(ctx, c, row.GetRepositories(), image, &row.Id, func(callerView) { out.Revocation = revocationOf(row) })
+	err = s.prepareException(ctx, c, row.GetRepositories(), image, &row.Id, func(callerView) { out.Revocation = revocationOf(row) })
+	if err == nil {
+		_, err = propose(ctx, s.ledger, c)
+	}
+	return out, err
 }
 
 // checkRevocable rejects an alias, because pulls by an alias follow the revocations of the new name.
@@ -103,9 +116,9 @@ func (v callerView) checkRevocable(repository string) error {
 		repository, cmp.Or(v.ifPullable(current), "the new name, or ask an admin"))
 }
 
-// proposeException proposes an exemption or revocation for a pattern. If image is set, it first resolves the image and
+// prepareException validates an exemption or revocation for a pattern. If image is set, it first resolves the image and
 // stores its digest in the command through digest. It calls respond once the command is complete.
-func (s verdictService) proposeException(
+func (s verdictService) prepareException(
 	ctx context.Context, c *metav1.Command, pattern, image string, digest *[]byte, respond func(callerView),
 ) error {
 	in, err := parsePattern(pattern)
@@ -114,7 +127,7 @@ func (s verdictService) proposeException(
 	}
 	endsExemption := c.GetSetExemption() != nil && c.GetSetExemption().GetExemption().GetUntil() == 0
 	ends := c.GetSetRevocation().GetLift() || endsExemption
-	err = viewAsCaller(ctx, s.ledger, pattern, func(v callerView) (err error) {
+	return viewAsCaller(ctx, s.ledger, pattern, func(v callerView) (err error) {
 		if in.name() != "" && !ends { // a project name without /** would silently have no effect
 			err = in.checkNotProject(v.View)
 		}
@@ -135,10 +148,6 @@ func (s verdictService) proposeException(
 		}
 		return err
 	})
-	if err == nil {
-		_, err = propose(ctx, s.ledger, c)
-	}
-	return err
 }
 
 // checkNotProject rejects a name that is not a repository but has repositories below it. Other unknown names are

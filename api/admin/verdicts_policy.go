@@ -75,10 +75,13 @@ func (s verdictService) setPolicy(
 	switch {
 	case err != nil:
 	case req.GetPreview():
-		preview := s.newPreview(project, p, out)
-		preview.view = func(fn func(callerView) error) error { return viewAsCaller(ctx, s.ledger, policyScope(project), fn) }
-		preview.commands = []*metav1.Command{c}
-		err = preview.run(ctx)
+		view := func(fn func(callerView) error) error { return viewAsCaller(ctx, s.ledger, policyScope(project), fn) }
+		preview := s.newPullPreview(view, c)
+		preview.violations[project] = out
+		for _, rule := range verdictRules(p) { // an unchanged policy is evaluated too
+			preview.patterns = append(preview.patterns, rule.GetRepositories()...)
+		}
+		out.Pulls, err = preview.run(ctx, pagedPreviewTimeout)
 	default:
 		result, err = propose(ctx, s.ledger, c)
 	}

@@ -3,6 +3,8 @@ package admin
 import (
 	"cmp"
 	"context"
+	"errors"
+	"math"
 	"slices"
 	"strings"
 	"time"
@@ -13,146 +15,186 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-const (
-	// maxExamples limits the failing tags that a preview lists.
-	maxExamples = 20
-	// verifyBudget limits the time that one preview spends on verifying signatures. The remaining tags count as pending.
-	verifyBudget = 30 * time.Second
-)
+// verifyBudget limits the time that one preview spends on verifying signatures. The remaining images count as pending.
+const verifyBudget = 30 * time.Second
 
-// policyPreview evaluates the existing tags against a policy that has not been applied. It ignores the rules of other
-// policies.
-type policyPreview struct {
+// viewFunc calls fn with the state that a preview evaluates.
+type viewFunc func(fn func(callerView) error) error
+
+// pullPreview compares the pulls before and after a change. Every preview of pulls uses it.
+type pullPreview struct {
 	verdictService
-	// project is empty for the registry-wide policy.
-	project string
-	rules   []verdictRule
-	// view provides a state, and commands set the policy in it, unless it already has the policy.
+	// view provides the state before the change. The change consists of commands, or has led to draft, or is a rename.
 	view     viewFunc
 	commands []*metav1.Command
-	// signers are the signers of the policy, as the command stores them.
-	signers []*metav1.Signer
-	out     *adminv1.SetVerdictPolicyResponse
-	now     int64
+	draft    *meta.View
+	rename   *metav1.StartRename
+	// patterns select the repositories. run adds those whose rules change.
+	patterns []string
+	// violations has the counts for the policies of projects, with "" for the registry. run adds the policies that change.
+	violations map[string]*adminv1.SetVerdictPolicyResponse
+
+	out *adminv1.PullComparison
+	now int64
+	// prefix is common to all patterns.
+	prefix string
 	// verifyTime is the time spent on verifying signatures so far.
 	verifyTime time.Duration
 }
 
-// viewFunc calls fn with the state that a preview evaluates: the current one, or the draft of a plan.
-type viewFunc func(fn func(callerView) error) error
-
-// newPreview returns a preview that adds its results to out. The caller must set its view.
-func (s verdictService) newPreview(project string, p *metav1.VerdictPolicy, out *adminv1.SetVerdictPolicyResponse) *policyPreview {
-	return &policyPreview{verdictService: s, project: project, rules: verdictRules(p), out: out, now: time.Now().UnixNano()}
+// unverifiedImage is an image whose result depends on verifying the signatures of some manifests.
+type unverifiedImage struct {
+	meta.Image
+	manifests []meta.Digest
 }
 
-// run calls view for each page, so that no View has to be held for long or while the blob store is read.
-func (p *policyPreview) run(ctx context.Context) (err error) {
-	var patterns []string
-	for _, rule := range p.rules {
-		patterns = append(patterns, rule.GetRepositories()...)
+func (s verdictService) newPullPreview(view viewFunc, commands ...*metav1.Command) *pullPreview {
+	return &pullPreview{
+		verdictService: s, view: view, commands: commands, now: time.Now().UnixNano(),
+		violations: map[string]*adminv1.SetVerdictPolicyResponse{}, out: &adminv1.PullComparison{},
 	}
-	include, throttle := func(name string) bool { return policy.Covers(patterns, name) }, p.throttle(ctx)
-	var at meta.TagCursor
-	for done := len(patterns) == 0; !done && err == nil; {
-		var unverified []*adminv1.TagVerdict
-		err = p.viewWithPolicy(nil, func(v *meta.View) (err error) {
-			p.signers = v.VerdictPolicy().GetSigners()
-			if p.project != "" {
-				if p.signers, err = v.ProjectSigners(p.project); err != nil {
-					return err
-				}
-			}
-			prefix := repoPattern(policyScope(p.project)).prefix()
-			done, err = v.WalkTags(&at, prefix, include, maxPageSize, func(repository string, tag meta.TagItem) error {
-				line := &adminv1.TagVerdict{Repository: repository, Tag: tag.Name, Digest: meta.Digest(tag.GetDigest()).String()}
-				err := p.evaluate(v, line)
-				awaitsVerification := func(p *adminv1.Ruling) bool { return p.GetKind() != "gate" && p.GetStanding() == pending }
-				if slices.ContainsFunc(line.GetRulings(), awaitsVerification) {
-					unverified = append(unverified, line)
-				} else {
-					p.tally(line)
-				}
-				return cmp.Or(err, throttle())
-			})
-			return err
-		})
-		if err == nil && len(unverified) > 0 {
-			err = p.verifyAndEvaluate(ctx, unverified)
-		}
-	}
-	return err
 }
 
-// viewWithPolicy calls fn with the state as it would be after the new policy and the given verification results.
-func (p *policyPreview) viewWithPolicy(verdicts []*metav1.Command, fn func(*meta.View) error) error {
+// run compares pinned images first, because they are known to be in use. After the timeout, it counts the rest as unchecked. It
+// returns nil if the change affects no rule.
+func (p *pullPreview) run(ctx context.Context, timeout time.Duration) (*adminv1.PullComparison, error) {
+	err := p.viewBoth(nil, p.addChangedRules)
+	if err != nil || len(p.patterns) == 0 {
+		return nil, err
+	}
+	limited, cancel := limitPreview(ctx, timeout)
+	defer cancel()
+	for set := meta.PinnedImages; set <= meta.OtherImages && err == nil; set++ {
+		err = p.compareSet(limited, set)
+	}
+	if errors.Is(err, context.DeadlineExceeded) {
+		err = p.viewBoth(nil, p.countUnchecked)
+	}
+	p.out.Summary = summarizePulls(p.out)
+	return p.out, err
+}
+
+// limitPreview returns a context that ends after timeout, or after half of the caller's remaining time.
+func limitPreview(ctx context.Context, timeout time.Duration) (context.Context, context.CancelFunc) {
+	if deadline, ok := ctx.Deadline(); ok {
+		timeout = min(timeout, time.Until(deadline)/2)
+	}
+	return context.WithTimeout(ctx, timeout)
+}
+
+// viewBoth calls fn with the states before and after the change. The latter also has the given verification results.
+func (p *pullPreview) viewBoth(verdicts []*metav1.Command, fn func(before callerView, after *meta.View) error) error {
 	return p.view(func(v callerView) error {
-		after, err := v.Suppose(slices.Concat(p.commands, verdicts)...)
+		after, err := cmp.Or(p.draft, v.View).Suppose(slices.Concat(p.commands, verdicts)...)
 		if err != nil {
 			return err
 		}
-		return fn(after)
+		return fn(v, after)
 	})
 }
 
-func (p *policyPreview) evaluate(v *meta.View, line *adminv1.TagVerdict) error {
-	d, _ := meta.ParseDigest(line.GetDigest()) // formatted from a valid digest
-	rulings, err := v.Rulings(line.GetRepository(), line.GetTag(), d, p.now)
-	outOfScope := func(r meta.Ruling) bool { return strings.Contains(r.Rule, "/") != (p.project != "") }
-	line.Rulings = rulingsOf(slices.DeleteFunc(rulings, outOfScope))
+func (p *pullPreview) addChangedRules(before callerView, after *meta.View) error {
+	patterns, projects, err := after.ChangedPullRules(before.View)
+	for _, project := range projects {
+		p.violations[project] = cmp.Or(p.violations[project], &adminv1.SetVerdictPolicyResponse{})
+	}
+	for _, name := range []string{p.rename.GetFrom(), p.rename.GetRepository()} {
+		if _, err := before.Repository(name); err == nil { // the View retains a storage error
+			patterns = append(patterns, name)
+		}
+	}
+	p.patterns = slices.Compact(slices.Sorted(slices.Values(append(patterns, p.patterns...))))
+	p.prefix = repoPattern(cmp.Or(p.patterns...)).prefix()
+	for _, pattern := range p.patterns {
+		for !strings.HasPrefix(pattern, p.prefix) {
+			p.prefix = p.prefix[:len(p.prefix)-1]
+		}
+	}
 	return err
 }
 
-// verifyAndEvaluate verifies the signatures of tags with the new signers, and evaluates the tags again. A tag whose
-// signatures cannot be read stays pending.
-func (p *policyPreview) verifyAndEvaluate(ctx context.Context, lines []*adminv1.TagVerdict) error {
-	began, seen := time.Now(), map[[2]string]bool{}
-	budget := verifyBudget - p.verifyTime
-	if deadline, ok := ctx.Deadline(); ok { // the console has a shorter timeout than the CLI
-		budget = min(budget, time.Until(deadline)/2)
+// includes reports whether the change can affect the pulls of a repository, and the caller may know.
+func (p *pullPreview) includes(before callerView, after *meta.View, name string) bool {
+	visible := before.rights.Allows(policy.Review, name) || before.rights.Allows(policy.Administer, name)
+	return visible && policy.Covers(p.patterns, name) &&
+		(before.HasVerdictRules(name) || after.HasVerdictRules(cmp.Or(p.rename.GetRepository(), name)))
+}
+
+// compareSet calls view for each page, so that no View has to be held for long or while the blob store is read.
+func (p *pullPreview) compareSet(ctx context.Context, set meta.ImageSet) (err error) {
+	var at meta.TagCursor
+	throttle := p.throttle(ctx)
+	for done := false; !done && err == nil; {
+		var unverified []unverifiedImage
+		signers := map[string][]*metav1.Signer{}
+		err = p.viewBoth(nil, func(before callerView, after *meta.View) (err error) {
+			include := func(name string) bool { return p.includes(before, after, name) }
+			done, err = before.WalkImages(&at, set, p.prefix, include, maxPageSize, func(image meta.Image) error {
+				outcome, readErr := after.PreviewPull(image, p.rename, p.now)
+				if len(outcome.Unverified) == 0 {
+					return cmp.Or(readErr, p.record(before.View, after, image, outcome), throttle())
+				}
+				unverified = append(unverified, unverifiedImage{image, outcome.Unverified})
+				if signers[image.Repository] == nil {
+					signers[image.Repository], readErr = after.SignersOf(cmp.Or(p.rename.GetRepository(), image.Repository))
+				}
+				return cmp.Or(readErr, throttle())
+			})
+			return cmp.Or(err, ctx.Err())
+		})
+		if err == nil && len(unverified) > 0 {
+			err = p.verifyAndRecord(ctx, unverified, signers)
+		}
 	}
-	limited, cancel := context.WithTimeout(ctx, budget)
+	return err
+}
+
+// verifyAndRecord verifies signatures with the new signers of each repository, and evaluates the images again. An image whose
+// signatures cannot be read stays pending.
+func (p *pullPreview) verifyAndRecord(ctx context.Context, images []unverifiedImage, signers map[string][]*metav1.Signer) error {
+	began, seen := time.Now(), map[meta.Image]bool{}
+	limited, cancel := limitPreview(ctx, verifyBudget-p.verifyTime)
 	defer cancel()
 	var verdicts []*metav1.Command
-	for _, line := range lines {
-		image := [2]string{line.GetRepository(), line.GetDigest()}
-		if seen[image] || limited.Err() != nil || p.signatures.Examine == nil {
-			continue
-		}
-		seen[image] = true
-		d, _ := meta.ParseDigest(line.GetDigest())
-		if verdict, err := p.signatures.Examine(limited, line.GetRepository(), d, p.signers); err == nil && verdict != nil {
-			put := &metav1.PutVerdict{Repository: line.GetRepository(), Digest: d.Bytes(), Verdict: verdict}
-			verdicts = append(verdicts, &metav1.Command{Kind: &metav1.Command_PutVerdict{PutVerdict: put}})
+	for _, image := range images {
+		for _, d := range image.manifests {
+			key := meta.Image{Repository: image.Repository, Digest: d}
+			if seen[key] || limited.Err() != nil || p.signatures == nil || p.signatures.Examine == nil {
+				continue
+			}
+			seen[key] = true
+			if verdict, err := p.signatures.Examine(limited, key.Repository, d, signers[key.Repository]); err == nil && verdict != nil {
+				put := &metav1.PutVerdict{Repository: key.Repository, Digest: d.Bytes(), Verdict: verdict}
+				verdicts = append(verdicts, &metav1.Command{Kind: &metav1.Command_PutVerdict{PutVerdict: put}})
+			}
 		}
 	}
 	p.verifyTime += time.Since(began)
-	return p.viewWithPolicy(verdicts, func(v *meta.View) error {
-		for _, line := range lines {
-			if err := p.evaluate(v, line); err != nil {
+	return p.viewBoth(verdicts, func(before callerView, after *meta.View) error {
+		for _, image := range images {
+			outcome, err := after.PreviewPull(image.Image, p.rename, p.now)
+			if err := cmp.Or(err, p.record(before.View, after, image.Image, outcome)); err != nil {
 				return err
 			}
-			p.tally(line)
 		}
 		return nil
 	})
 }
 
-func (p *policyPreview) tally(line *adminv1.TagVerdict) {
-	if len(line.GetRulings()) == 0 {
-		return
-	}
-	p.out.Tags++
-	switch worstStanding(line.GetRulings()) {
-	case pending:
-		p.out.Pending++
-	case unmet:
-		p.out.Unmet++
-		if p.out.GetUnmet() <= maxExamples {
-			p.out.Examples = append(p.out.Examples, line)
+// countUnchecked sets an upper bound of the pulls that were not compared. It reads no tags or manifests.
+func (p *pullPreview) countUnchecked(before callerView, after *meta.View) error {
+	var total int64
+	count := func(name string) bool {
+		if p.includes(before, after, name) {
+			row, _ := before.Repository(name) // the View retains a storage error
+			total += row.GetTags() + row.GetManifests()
 		}
+		return false
 	}
-	if slices.ContainsFunc(line.GetRulings(), func(p *adminv1.Ruling) bool { return p.GetRefusesPulls() && p.GetStanding() == unmet }) {
-		p.out.PullsRefused++
+	_, err := before.WalkTags(&meta.TagCursor{}, p.prefix, count, math.MaxInt, nil)
+	p.out.Unchecked = max(total-p.out.GetCompared(), 1) // images may have been deleted meanwhile
+	for _, counts := range p.violations {
+		counts.Warnings = append(counts.Warnings, "there are too many images to evaluate in time, so more may violate the policy")
 	}
+	return err
 }

@@ -1,6 +1,8 @@
 package console
 
 import (
+	"strings"
+
 	"connectrpc.com/connect"
 
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
@@ -52,7 +54,7 @@ func (c *Console) rename(v *visit, _ place) (*page, error) {
 
 // renamePreview returns the effects of a rename, and their fingerprint.
 func renamePreview(p *adminv1.RenamePreview) (_ element, seen string) {
-	seen = fingerprint(p.GetExpiringCount(), p.GetExpiring())
+	seen = fingerprint(p.GetExpiringCount(), p.GetExpiring(), p.GetPulls().GetDenied())
 	access := &table{Key: "rename.access", Empty: "rename.access.same", Columns: []column{
 		{Key: "act.name", Text: true}, {Key: "rename.gains", Text: true}, {Key: "rename.loses", Text: true},
 	}}
@@ -66,14 +68,14 @@ func renamePreview(p *adminv1.RenamePreview) (_ element, seen string) {
 		when(p.GetExpiringCount() > 0, note(warn, tr("rename.expiring", number(p.GetExpiringCount()), code(p.GetExpiring()...)))),
 	}
 	for _, m := range p.GetMatches() {
-		key := "rename.stops."
+		key := "rename.stops"
 		if m.GetStarts() {
-			key = "rename.starts."
+			key = "rename.starts"
 		}
 		seen = fingerprint(seen, key, m.GetKind(), m.GetName())
-		all = append(all, note(warn, tr(key+m.GetKind(), code(m.GetName()))))
+		all = append(all, note(warn, tr(key, tr("rename.kind."+strings.ReplaceAll(m.GetKind(), " ", "_")), code(m.GetName()))))
 	}
-	return append(all, warnings(p.GetWarnings())), seen
+	return append(all, warnings(p.GetPulls().GetSummary()), warnings(p.GetWarnings())), seen
 }
 
 func (c *Console) renameProgress(v *visit, from string, r *adminv1.RenameProgress) *page {

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/pontoon-registry/pontoon/api/words"
 	"github.com/pontoon-registry/pontoon/meta"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
@@ -52,7 +53,11 @@ func (e *policyEditor) edit(f entryForm) (*page, error) {
 				return nil, err
 			}
 			res, err := e.set(p, true)
-			return when(err == nil, policyEffect(res)), err
+			if err != nil {
+				return nil, err
+			}
+			whole, err := e.set(e.own, true) // p lacks the other rules, which also decide pulls
+			return when(err == nil, group{policyEffect(res), warnings(whole.GetPulls().GetSummary())}), err
 		},
 		Do: func() error {
 			if _, err := f.store(name); err != nil {
@@ -92,7 +97,7 @@ func (e *policyEditor) set(p *metav1.VerdictPolicy, preview bool) (*adminv1.SetV
 func policyEffect(res *adminv1.SetVerdictPolicyResponse) element {
 	examples := &table{Key: "policies.violating", Columns: []column{{Key: "policies.violating"}, {Key: "policies.reason", Text: true}}}
 	for _, tag := range res.GetExamples() {
-		name := tag.GetRepository() + ":" + tag.GetTag()
+		name := words.ImageName(tag)
 		failed := slices.DeleteFunc(tag.GetRulings(), func(r *adminv1.Ruling) bool { return r.GetStanding() != "unmet" })
 		examples.add(name, []element{code(name), stacked(each(failed, func(r *adminv1.Ruling) element { return english(r.GetWhy()) }))})
 	}
@@ -102,7 +107,8 @@ func policyEffect(res *adminv1.SetVerdictPolicyResponse) element {
 	}
 	return group{
 		note(summary, group{
-			tr("policies.effect", number(res.GetTags()), number(res.GetUnmet())),
+			tr("policies.effect", number(res.GetTags()+res.GetUntagged()), number(res.GetUnmet())),
+			when(res.GetUntagged() > 0, tr("policies.effect.untagged", number(res.GetUntagged()))),
 			when(res.GetPending() > 0, tr("policies.effect.pending", number(res.GetPending()))),
 			when(res.GetUnmet() > 0 && res.GetPullsRefused() == 0, tr("policies.effect.kept")),
 		}),
@@ -318,7 +324,12 @@ func (c *Console) exemptionRemoval(v *visit, at place) (*page, error) {
 		return v.gone(at.URL, e.GetName())
 	}
 	title := v.text("policies.remove", e.GetName())
-	return confirmation(title, &inputForm{ID: "remove", Key: "frame.button.remove", Cancel: at.URL, Do: func() error {
+	preview := func() (element, error) {
+		res, err := invoke(v, c.api.Verdict.SetExemption, &adminv1.SetExemptionRequest{Exemption: e, DryRun: true})
+		changes := res.GetPulls().GetSummary()
+		return group{warnings(changes), when(err == nil && len(changes) == 0, note(good, tr("policies.effect.none")))}, err
+	}
+	return confirmation(title, &inputForm{ID: "remove", Key: "frame.button.remove", Cancel: at.URL, Preview: preview, Do: func() error {
 		if _, err := invoke(v, c.api.Verdict.SetExemption, &adminv1.SetExemptionRequest{Exemption: e}); err != nil {
 			return err
 		}

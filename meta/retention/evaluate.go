@@ -62,6 +62,8 @@ type Verdict struct {
 	Rule, Reason string
 	// Unpulled is true if a pull could have kept the tag.
 	Unpulled bool
+	// Delay is positive if only a grace period keeps the tag. It is the least time until a run deletes it, in nanoseconds.
+	Delay int64
 }
 
 // lastUsed returns the time of the last pull or push, whichever is later.

@@ -14,6 +14,9 @@ var hints = map[protoreflect.FullName]bool{
 	"pontoon.admin.v1.ListProjectsRequest.description":     true,
 	"pontoon.admin.v1.ListRepositoriesRequest.description": true,
 
+	// Without this, `policy status` lists only tags.
+	"pontoon.admin.v1.ListVerdictsRequest.untagged": true,
+
 	// The CLI sets this by default. It applies only to entries that were added at version 10 or later.
 	"pontoon.admin.v1.ApplyPolicyRequest.keep_delegated_after": true,
 

@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/pontoon-registry/pontoon/api/words"
 	"github.com/pontoon-registry/pontoon/cmd/config"
 	"github.com/pontoon-registry/pontoon/cmd/verb"
 	"github.com/pontoon-registry/pontoon/cmd/verdictfile"
@@ -98,22 +99,25 @@ func (a *app) applyPolicy(cmd *cobra.Command, c verb.Consent, project, path stri
 	return a.showf(preview, "%sset as revision %d", verb.Lines(text), res.GetRevision())
 }
 
-// formatPolicyEffect describes which existing tags would violate a policy.
+// formatPolicyEffect describes which existing images would violate a policy, and which pulls would change.
 func (a *app) formatPolicyEffect(preview *adminv1.SetVerdictPolicyResponse) string {
 	w := &strings.Builder{}
 	var rows [][]string
 	for _, line := range preview.GetExamples() {
 		for _, r := range line.GetRulings() {
 			if r.GetStanding() == ruleUnmet {
-				rows = append(rows, []string{line.GetRepository() + ":" + line.GetTag(), r.GetRule(), reportText(r.GetWhy())})
+				rows = append(rows, []string{words.ImageName(line), r.GetRule(), reportText(r.GetWhy())})
 			}
 		}
 	}
 	if len(rows) > 0 {
-		a.writeTable(w, "TAG\tRULE\tREASON", rows)
+		a.writeTable(w, "IMAGE\tRULE\tREASON", rows)
 	}
-	fmt.Fprintf(w, "the policy applies to %s, of which %d would not pass",
-		verb.Count(preview.GetTags(), "existing tag"), preview.GetUnmet())
+	images := verb.Count(preview.GetTags(), "existing tag")
+	if n := preview.GetUntagged(); n > 0 {
+		images += " and " + verb.Count(n, "untagged image")
+	}
+	fmt.Fprintf(w, "the policy applies to %s, of which %d would not pass", images, preview.GetUnmet())
 	if n := len(preview.GetExamples()); int64(n) < preview.GetUnmet() {
 		fmt.Fprintf(w, " (the first %d are shown)", n)
 	}
@@ -124,7 +128,14 @@ func (a *app) formatPolicyEffect(preview *adminv1.SetVerdictPolicyResponse) stri
 	if preview.GetPullsRefused() > 0 {
 		verb.Say(w, "PULLS OF %d OF THEM WOULD BE DENIED, including pulls for running workloads", preview.GetPullsRefused())
 	} else if preview.GetUnmet() > 0 {
-		verb.Say(w, "those tags are kept, and can be pulled with a warning")
+		verb.Say(w, "they are kept, and can be pulled with a warning")
 	}
+	writePullChanges(w, preview.GetPulls())
 	return w.String()
+}
+
+func writePullChanges(w io.Writer, c *adminv1.PullComparison) {
+	for _, sentence := range c.GetSummary() {
+		verb.Say(w, "%s", sentence)
+	}
 }

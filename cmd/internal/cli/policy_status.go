@@ -4,10 +4,12 @@ import (
 	"cmp"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
 
+	"github.com/pontoon-registry/pontoon/api/words"
 	"github.com/pontoon-registry/pontoon/cmd/verb"
 	"github.com/pontoon-registry/pontoon/meta"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
@@ -20,22 +22,23 @@ const ruleMet, rulePending, ruleUnmet = "met", "pending", "unmet"
 const severityUsage = "critical, high, medium, low, negligible or unknown"
 
 func newPolicyStatus(a *app) *cobra.Command {
-	req := &adminv1.ListVerdictsRequest{}
-	cmd := newTagResultList(a, req, "status", "List tags with their signers, vulnerabilities and policy status",
+	req := &adminv1.ListVerdictsRequest{Untagged: true}
+	cmd := newTagResultList(a, req, "status", "List tags and untagged images with their signers, vulnerabilities and policy status",
 		"  pontoon policy status 'team/**' --failing")
-	cmd.Flags().BoolVar(&req.Failing, "failing", false, "list only tags that violate a policy")
+	cmd.Flags().BoolVar(&req.Failing, "failing", false, "list only images that violate a policy")
 	addUnsignedFlag(cmd, req)
 	addVulnerabilityFlags(cmd, req)
 	return cmd
 }
 
 func addUnsignedFlag(cmd *cobra.Command, req *adminv1.ListVerdictsRequest) {
-	cmd.Flags().BoolVar(&req.Unsigned, "unsigned", false, "list only tags without a valid signature by a signer of the policy")
+	cmd.Flags().BoolVar(&req.Unsigned, "unsigned", false, "list only images without a valid signature by a signer of the policy")
 }
 
 func addVulnerabilityFlags(cmd *cobra.Command, req *adminv1.ListVerdictsRequest) {
-	cmd.Flags().StringVar(&req.Severity, "severity", "", "list only tags with a vulnerability of this `SEVERITY` or higher: "+severityUsage)
-	cmd.Flags().StringVar(&req.Vulnerability, "id", "", "list only tags with the vulnerability that has this `ID`, such as CVE-2024-3094")
+	cmd.Flags().StringVar(&req.Severity, "severity", "",
+		"list only images with a vulnerability of this `SEVERITY` or higher: "+severityUsage)
+	cmd.Flags().StringVar(&req.Vulnerability, "id", "", "list only images with the vulnerability that has this `ID`, such as CVE-2024-3094")
 	cmd.PreRunE = nonEmptyFlags("severity", "id")
 }
 
@@ -56,9 +59,9 @@ func newTagResultList(a *app, req *adminv1.ListVerdictsRequest, name, summary, e
 			}
 			return a.show(all, func(w io.Writer) {
 				var rows [][]string
-				for _, t := range all.GetTags() {
+				for _, t := range slices.Concat(all.GetTags(), all.GetUntagged()) {
 					rows = append(rows, []string{
-						t.GetRepository() + ":" + t.GetTag(),
+						words.ImageName(t),
 						shortDigest(t.GetDigest()),
 						formatSigners(t),
 						formatVulnerabilities(t),
@@ -101,16 +104,16 @@ func formatVulnerabilities(t *adminv1.TagVerdict) string {
 }
 
 func formatPolicyStatus(t *adminv1.TagVerdict) string {
-	var words []string
+	var results []string
 	for _, r := range t.GetRulings() {
 		if r.GetStanding() != ruleMet {
-			words = append(words, r.GetRule()+" "+r.GetStanding())
+			results = append(results, r.GetRule()+" "+r.GetStanding())
 		} else if r.GetWhy() != "" {
-			words = append(words, r.GetRule()+" passes unscanned")
+			results = append(results, r.GetRule()+" passes unscanned")
 		}
 	}
-	if len(words) == 0 && len(t.GetRulings()) > 0 {
+	if len(results) == 0 && len(t.GetRulings()) > 0 {
 		return ruleMet
 	}
-	return verb.Cell(words...)
+	return verb.Cell(results...)
 }

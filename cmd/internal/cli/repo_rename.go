@@ -138,4 +138,5 @@ func (a *app) writeRenamePreview(w io.Writer, from, to string, p *adminv1.Rename
 		}
 		verb.Say(w, "%s %s %s matching", m.GetKind(), m.GetName(), change)
 	}
+	writePullChanges(w, p.GetPulls())
 }

@@ -4363,6 +4363,9 @@ components:
         plan:
           type: string
           description: Identifies the changes, for ApplyObjectsRequest.plan.
+        pulls:
+          allOf: [{$ref: '#/components/schemas/pontoon.admin.v1.PullComparison'}]
+          description: The pulls that change. The warnings include its summary.
         skipped:
           allOf: [{$ref: '#/components/schemas/pontoon.admin.v1.ObjectProblems'}]
           description: 'With skip_conflicts: the changes that are not made, and why. Absent if there are none.'
@@ -7211,7 +7214,7 @@ components:
         pageSize:
           type: integer
           format: int32
-          description: The number of tags to examine. A page may therefore be empty and still be followed by another page.
+          description: The number of tags and manifests to examine. A page may therefore be empty and still be followed by another page.
         pageToken:
           type: string
         repositories:
@@ -7222,6 +7225,9 @@ components:
         unsigned:
           type: boolean
           description: Filters. They select tags without a trusted signature, with a vulnerability of at least this severity, with this vulnerability, and that fail a rule, respectively.
+        untagged:
+          type: boolean
+          description: Also list the images without a tag.
         vulnerability:
           type: string
     pontoon.admin.v1.ListVerdictsResponse:
@@ -7231,6 +7237,10 @@ components:
           type: string
         tags:
           type: array
+          items: {$ref: '#/components/schemas/pontoon.admin.v1.TagVerdict'}
+        untagged:
+          type: array
+          description: If requested, the images without a tag, with the rules for a pull by digest. A platform is listed only if it is pinned.
           items: {$ref: '#/components/schemas/pontoon.admin.v1.TagVerdict'}
     pontoon.admin.v1.ListViolationsRequest:
       type: object
@@ -7421,7 +7431,7 @@ components:
       properties:
         kind:
           type: string
-          description: '"replication" or "webhook".'
+          description: One of replication, webhook, tag protection, policy, signer, exemption, revocation, scanner, retention rule or trash window.
         name:
           type: string
         starts:
@@ -8758,6 +8768,58 @@ components:
           type: array
           description: The problems that a listing of both stores has found.
           items: {type: string}
+    pontoon.admin.v1.PullChange:
+      type: object
+      description: PullChange is a pull whose result changes.
+      properties:
+        after:
+          type: string
+        before:
+          type: string
+          description: One of allowed, denied, or pending if a verification or scan has yet to decide.
+        digest:
+          type: string
+        pinned:
+          type: boolean
+        reason:
+          type: string
+          description: The rule that denies the pull, or that no longer does.
+        repository:
+          type: string
+          description: For a rename, the old name.
+        tag:
+          type: string
+          description: Empty for a pull by digest. The change of a tag may also apply to pulls of its digest.
+    pontoon.admin.v1.PullComparison:
+      type: object
+      description: PullComparison lists the pulls that signature and vulnerability policies decide differently after a change, for a client that cannot push. It omits the repositories that the caller may not review, and is absent if no rule is affected.
+      properties:
+        allowed:
+          type: string
+          format: int64
+        changes:
+          type: array
+          description: 'The first 100 changes with each result: pinned images, then tags, then other manifests.'
+          items: {$ref: '#/components/schemas/pontoon.admin.v1.PullChange'}
+        compared:
+          type: string
+          format: int64
+          description: The number of pulls that were compared.
+        denied:
+          type: string
+          format: int64
+          description: The numbers of changes, by their new result.
+        pending:
+          type: string
+          format: int64
+        summary:
+          type: array
+          description: The changes and the unchecked pulls in sentences.
+          items: {type: string}
+        unchecked:
+          type: string
+          format: int64
+          description: An upper bound of the pulls that were not compared, because the time ran out or they are pending before and after.
     pontoon.admin.v1.ReadSnapshotRequest:
       type: object
       properties:
@@ -9302,8 +9364,10 @@ components:
           format: int64
         matches:
           type: array
-          description: The caller's replication rules and webhooks that apply to only one of the names.
+          description: The rules that apply to only one of the names. Replication rules, webhooks and signers are listed only for their admins.
           items: {$ref: '#/components/schemas/pontoon.admin.v1.MatchChange'}
+        pulls:
+          $ref: '#/components/schemas/pontoon.admin.v1.PullComparison'
         tags:
           type: string
           format: int64
@@ -10358,6 +10422,9 @@ components:
     pontoon.admin.v1.SetExemptionRequest:
       type: object
       properties:
+        dryRun:
+          type: boolean
+          description: If true, nothing is changed, and the response has the pulls that would change.
         exemption:
           allOf: [{$ref: '#/components/schemas/pontoon.admin.v1.Exemption'}]
           description: Replaces the exemption with the same name and repositories, or deletes it if until is absent. digest may be a tag.
@@ -10366,6 +10433,8 @@ components:
       properties:
         exemption:
           $ref: '#/components/schemas/pontoon.admin.v1.Exemption'
+        pulls:
+          $ref: '#/components/schemas/pontoon.admin.v1.PullComparison'
     pontoon.admin.v1.SetFreezeRequest:
       type: object
       properties:
@@ -10575,6 +10644,9 @@ components:
         pending:
           type: string
           format: int64
+        pulls:
+          allOf: [{$ref: '#/components/schemas/pontoon.admin.v1.PullComparison'}]
+          description: For a preview, the pulls that would change.
         pullsRefused:
           type: string
           format: int64
@@ -10593,6 +10665,10 @@ components:
         unmet:
           type: string
           format: int64
+        untagged:
+          type: string
+          format: int64
+          description: For a preview, the number of untagged images that a rule applies to. They count in unmet, pending and pulls_refused.
         warnings:
           type: array
           description: One sentence for each likely mistake.

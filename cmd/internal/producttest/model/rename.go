@@ -182,6 +182,9 @@ func (s *Site) checkRulesKept(p *Prediction, op Op) {
 	for _, rule := range s.Retention {
 		denied = denied || (rule.RegistryWide && escapes(rule.Repos, "**"))
 	}
+	if m, pattern := s.Mirrors[projectOf(op.From)], projectOf(op.From)+"/**"; m != nil {
+		denied = denied || escapes(pattern, pattern) || (m.Remote == Remote && escapes(pattern, "**"))
+	}
 	if denied {
 		p.Refuse(OperatorSettings, Refused)
 	}

@@ -1992,7 +1992,9 @@ type ApplyObjectsResponse struct {
 	// With skip_conflicts: the changes that are not made, and why. Absent if there are none.
 	Skipped *ObjectProblems `protobuf:"bytes,6,opt,name=skipped,proto3" json:"skipped,omitempty"`
 	// The error code that the call would have returned without skip_conflicts, such as failed_precondition.
-	SkippedCode   string `protobuf:"bytes,7,opt,name=skipped_code,json=skippedCode,proto3" json:"skipped_code,omitempty"`
+	SkippedCode string `protobuf:"bytes,7,opt,name=skipped_code,json=skippedCode,proto3" json:"skipped_code,omitempty"`
+	// The pulls that change. The warnings include its summary.
+	Pulls         *PullComparison `protobuf:"bytes,8,opt,name=pulls,proto3" json:"pulls,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2074,6 +2076,13 @@ func (x *ApplyObjectsResponse) GetSkippedCode() string {
 		return x.SkippedCode
 	}
 	return ""
+}
+
+func (x *ApplyObjectsResponse) GetPulls() *PullComparison {
+	if x != nil {
+		return x.Pulls
+	}
+	return nil
 }
 
 // ObjectChange is the change of one object.
@@ -2376,7 +2385,7 @@ var File_pontoon_admin_v1_object_proto protoreflect.FileDescriptor
 
 const file_pontoon_admin_v1_object_proto_rawDesc = "" +
 	"\n" +
-	"\x1dpontoon/admin/v1/object.proto\x12\x10pontoon.admin.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1cpontoon/meta/v1/access.proto\x1a\x1fpontoon/meta/v1/lifecycle.proto\x1a\x1cpontoon/meta/v1/mirror.proto\x1a\x1cpontoon/meta/v1/object.proto\x1a\x1cpontoon/meta/v1/signer.proto\x1a\x1dpontoon/meta/v1/verdict.proto\"\xf3\n" +
+	"\x1dpontoon/admin/v1/object.proto\x12\x10pontoon.admin.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1epontoon/admin/v1/verdict.proto\x1a\x1cpontoon/meta/v1/access.proto\x1a\x1fpontoon/meta/v1/lifecycle.proto\x1a\x1cpontoon/meta/v1/mirror.proto\x1a\x1cpontoon/meta/v1/object.proto\x1a\x1cpontoon/meta/v1/signer.proto\x1a\x1dpontoon/meta/v1/verdict.proto\"\xf3\n" +
 	"\n" +
 	"\x06Object\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
@@ -2529,7 +2538,7 @@ const file_pontoon_admin_v1_object_proto_rawDesc = "" +
 	" \x01(\bR\vimplyRobots\x12%\n" +
 	"\x0eskip_conflicts\x18\v \x01(\bR\rskipConflicts\x12\x16\n" +
 	"\x06review\x18\f \x01(\bR\x06review\x12\x19\n" +
-	"\arelease\x18\x9c\x04 \x01(\bR\arelease\"\xaf\x02\n" +
+	"\arelease\x18\x9c\x04 \x01(\bR\arelease\"\xe7\x02\n" +
 	"\x14ApplyObjectsResponse\x128\n" +
 	"\achanges\x18\x01 \x03(\v2\x1e.pontoon.admin.v1.ObjectChangeR\achanges\x12\x1c\n" +
 	"\tunchanged\x18\x02 \x01(\x05R\tunchanged\x120\n" +
@@ -2537,7 +2546,8 @@ const file_pontoon_admin_v1_object_proto_rawDesc = "" +
 	"\bwarnings\x18\x04 \x03(\tR\bwarnings\x12\x12\n" +
 	"\x04plan\x18\x05 \x01(\tR\x04plan\x12:\n" +
 	"\askipped\x18\x06 \x01(\v2 .pontoon.admin.v1.ObjectProblemsR\askipped\x12!\n" +
-	"\fskipped_code\x18\a \x01(\tR\vskippedCode\"\xf5\x01\n" +
+	"\fskipped_code\x18\a \x01(\tR\vskippedCode\x126\n" +
+	"\x05pulls\x18\b \x01(\v2 .pontoon.admin.v1.PullComparisonR\x05pulls\"\xf5\x01\n" +
 	"\fObjectChange\x123\n" +
 	"\x06object\x18\x01 \x01(\v2\x1b.pontoon.admin.v1.ObjectRefR\x06object\x126\n" +
 	"\x06action\x18\x02 \x01(\x0e2\x1e.pontoon.admin.v1.ObjectActionR\x06action\x120\n" +
@@ -2632,6 +2642,7 @@ var file_pontoon_admin_v1_object_proto_goTypes = []any{
 	(*v1.RetentionRule)(nil),      // 35: pontoon.meta.v1.RetentionRule
 	(*durationpb.Duration)(nil),   // 36: google.protobuf.Duration
 	(*v1.MirrorRule)(nil),         // 37: pontoon.meta.v1.MirrorRule
+	(*PullComparison)(nil),        // 38: pontoon.admin.v1.PullComparison
 }
 var file_pontoon_admin_v1_object_proto_depIdxs = []int32{
 	5,  // 0: pontoon.admin.v1.Object.project:type_name -> pontoon.admin.v1.ProjectSpec
@@ -2679,23 +2690,24 @@ var file_pontoon_admin_v1_object_proto_depIdxs = []int32{
 	21, // 42: pontoon.admin.v1.ApplyObjectsResponse.changes:type_name -> pontoon.admin.v1.ObjectChange
 	22, // 43: pontoon.admin.v1.ApplyObjectsResponse.kept:type_name -> pontoon.admin.v1.KeptObject
 	23, // 44: pontoon.admin.v1.ApplyObjectsResponse.skipped:type_name -> pontoon.admin.v1.ObjectProblems
-	3,  // 45: pontoon.admin.v1.ObjectChange.object:type_name -> pontoon.admin.v1.ObjectRef
-	0,  // 46: pontoon.admin.v1.ObjectChange.action:type_name -> pontoon.admin.v1.ObjectAction
-	2,  // 47: pontoon.admin.v1.ObjectChange.before:type_name -> pontoon.admin.v1.Object
-	2,  // 48: pontoon.admin.v1.ObjectChange.after:type_name -> pontoon.admin.v1.Object
-	3,  // 49: pontoon.admin.v1.KeptObject.object:type_name -> pontoon.admin.v1.ObjectRef
-	24, // 50: pontoon.admin.v1.ObjectProblems.problems:type_name -> pontoon.admin.v1.ObjectProblem
-	3,  // 51: pontoon.admin.v1.ObjectProblem.object:type_name -> pontoon.admin.v1.ObjectRef
-	1,  // 52: pontoon.admin.v1.ObjectProblem.reason:type_name -> pontoon.admin.v1.ObjectProblemReason
-	17, // 53: pontoon.admin.v1.ObjectService.ListObjects:input_type -> pontoon.admin.v1.ListObjectsRequest
-	19, // 54: pontoon.admin.v1.ObjectService.ApplyObjects:input_type -> pontoon.admin.v1.ApplyObjectsRequest
-	18, // 55: pontoon.admin.v1.ObjectService.ListObjects:output_type -> pontoon.admin.v1.ListObjectsResponse
-	20, // 56: pontoon.admin.v1.ObjectService.ApplyObjects:output_type -> pontoon.admin.v1.ApplyObjectsResponse
-	55, // [55:57] is the sub-list for method output_type
-	53, // [53:55] is the sub-list for method input_type
-	53, // [53:53] is the sub-list for extension type_name
-	53, // [53:53] is the sub-list for extension extendee
-	0,  // [0:53] is the sub-list for field type_name
+	38, // 45: pontoon.admin.v1.ApplyObjectsResponse.pulls:type_name -> pontoon.admin.v1.PullComparison
+	3,  // 46: pontoon.admin.v1.ObjectChange.object:type_name -> pontoon.admin.v1.ObjectRef
+	0,  // 47: pontoon.admin.v1.ObjectChange.action:type_name -> pontoon.admin.v1.ObjectAction
+	2,  // 48: pontoon.admin.v1.ObjectChange.before:type_name -> pontoon.admin.v1.Object
+	2,  // 49: pontoon.admin.v1.ObjectChange.after:type_name -> pontoon.admin.v1.Object
+	3,  // 50: pontoon.admin.v1.KeptObject.object:type_name -> pontoon.admin.v1.ObjectRef
+	24, // 51: pontoon.admin.v1.ObjectProblems.problems:type_name -> pontoon.admin.v1.ObjectProblem
+	3,  // 52: pontoon.admin.v1.ObjectProblem.object:type_name -> pontoon.admin.v1.ObjectRef
+	1,  // 53: pontoon.admin.v1.ObjectProblem.reason:type_name -> pontoon.admin.v1.ObjectProblemReason
+	17, // 54: pontoon.admin.v1.ObjectService.ListObjects:input_type -> pontoon.admin.v1.ListObjectsRequest
+	19, // 55: pontoon.admin.v1.ObjectService.ApplyObjects:input_type -> pontoon.admin.v1.ApplyObjectsRequest
+	18, // 56: pontoon.admin.v1.ObjectService.ListObjects:output_type -> pontoon.admin.v1.ListObjectsResponse
+	20, // 57: pontoon.admin.v1.ObjectService.ApplyObjects:output_type -> pontoon.admin.v1.ApplyObjectsResponse
+	56, // [56:58] is the sub-list for method output_type
+	54, // [54:56] is the sub-list for method input_type
+	54, // [54:54] is the sub-list for extension type_name
+	54, // [54:54] is the sub-list for extension extendee
+	0,  // [0:54] is the sub-list for field type_name
 }
 
 func init() { file_pontoon_admin_v1_object_proto_init() }
@@ -2703,6 +2715,7 @@ func file_pontoon_admin_v1_object_proto_init() {
 	if File_pontoon_admin_v1_object_proto != nil {
 		return
 	}
+	file_pontoon_admin_v1_verdict_proto_init()
 	file_pontoon_admin_v1_object_proto_msgTypes[0].OneofWrappers = []any{
 		(*Object_Project)(nil),
 		(*Object_Member)(nil),

@@ -145,9 +145,10 @@ type RenamePreview struct {
 	// The number of tags and replaced images that the retention rules of the new name would delete, and the first 100 of them.
 	ExpiringCount int64    `protobuf:"varint,4,opt,name=expiring_count,json=expiringCount,proto3" json:"expiring_count,omitempty"`
 	Expiring      []string `protobuf:"bytes,5,rep,name=expiring,proto3" json:"expiring,omitempty"`
-	// The caller's replication rules and webhooks that apply to only one of the names.
-	Matches       []*MatchChange `protobuf:"bytes,6,rep,name=matches,proto3" json:"matches,omitempty"`
-	Warnings      []string       `protobuf:"bytes,7,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	// The rules that apply to only one of the names. Replication rules, webhooks and signers are listed only for their admins.
+	Matches       []*MatchChange  `protobuf:"bytes,6,rep,name=matches,proto3" json:"matches,omitempty"`
+	Warnings      []string        `protobuf:"bytes,7,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	Pulls         *PullComparison `protobuf:"bytes,8,opt,name=pulls,proto3" json:"pulls,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -231,6 +232,13 @@ func (x *RenamePreview) GetWarnings() []string {
 	return nil
 }
 
+func (x *RenamePreview) GetPulls() *PullComparison {
+	if x != nil {
+		return x.Pulls
+	}
+	return nil
+}
+
 // PermissionChange lists the permissions that a subject has under only one of the names.
 type PermissionChange struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -295,7 +303,7 @@ func (x *PermissionChange) GetLost() []string {
 
 type MatchChange struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// "replication" or "webhook".
+	// One of replication, webhook, tag protection, policy, signer, exemption, revocation, scanner, retention rule or trash window.
 	Kind string `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
 	Name string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
 	// True if it matches only the new name, and false if it matches only the old name.
@@ -943,7 +951,7 @@ var File_pontoon_admin_v1_rename_proto protoreflect.FileDescriptor
 
 const file_pontoon_admin_v1_rename_proto_rawDesc = "" +
 	"\n" +
-	"\x1dpontoon/admin/v1/rename.proto\x12\x10pontoon.admin.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"m\n" +
+	"\x1dpontoon/admin/v1/rename.proto\x12\x10pontoon.admin.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1epontoon/admin/v1/verdict.proto\"m\n" +
 	"\x17RenameRepositoryRequest\x12\x1e\n" +
 	"\n" +
 	"repository\x18\x01 \x01(\tR\n" +
@@ -952,7 +960,7 @@ const file_pontoon_admin_v1_rename_proto_rawDesc = "" +
 	"\adry_run\x18\x03 \x01(\bR\x06dryRun\"e\n" +
 	"\x18RenameRepositoryResponse\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x129\n" +
-	"\apreview\x18\x02 \x01(\v2\x1f.pontoon.admin.v1.RenamePreviewR\apreview\"\x95\x02\n" +
+	"\apreview\x18\x02 \x01(\v2\x1f.pontoon.admin.v1.RenamePreviewR\apreview\"\xcd\x02\n" +
 	"\rRenamePreview\x12\x12\n" +
 	"\x04tags\x18\x01 \x01(\x03R\x04tags\x12\x1c\n" +
 	"\tmanifests\x18\x02 \x01(\x03R\tmanifests\x12:\n" +
@@ -960,7 +968,8 @@ const file_pontoon_admin_v1_rename_proto_rawDesc = "" +
 	"\x0eexpiring_count\x18\x04 \x01(\x03R\rexpiringCount\x12\x1a\n" +
 	"\bexpiring\x18\x05 \x03(\tR\bexpiring\x127\n" +
 	"\amatches\x18\x06 \x03(\v2\x1d.pontoon.admin.v1.MatchChangeR\amatches\x12\x1a\n" +
-	"\bwarnings\x18\a \x03(\tR\bwarnings\"X\n" +
+	"\bwarnings\x18\a \x03(\tR\bwarnings\x126\n" +
+	"\x05pulls\x18\b \x01(\v2 .pontoon.admin.v1.PullComparisonR\x05pulls\"X\n" +
 	"\x10PermissionChange\x12\x18\n" +
 	"\asubject\x18\x01 \x01(\tR\asubject\x12\x16\n" +
 	"\x06gained\x18\x02 \x03(\tR\x06gained\x12\x12\n" +
@@ -1049,34 +1058,36 @@ var file_pontoon_admin_v1_rename_proto_goTypes = []any{
 	(*ListAliasesResponse)(nil),      // 12: pontoon.admin.v1.ListAliasesResponse
 	(*RemoveAliasRequest)(nil),       // 13: pontoon.admin.v1.RemoveAliasRequest
 	(*RemoveAliasResponse)(nil),      // 14: pontoon.admin.v1.RemoveAliasResponse
-	(*timestamppb.Timestamp)(nil),    // 15: google.protobuf.Timestamp
+	(*PullComparison)(nil),           // 15: pontoon.admin.v1.PullComparison
+	(*timestamppb.Timestamp)(nil),    // 16: google.protobuf.Timestamp
 }
 var file_pontoon_admin_v1_rename_proto_depIdxs = []int32{
 	2,  // 0: pontoon.admin.v1.RenameRepositoryResponse.preview:type_name -> pontoon.admin.v1.RenamePreview
 	3,  // 1: pontoon.admin.v1.RenamePreview.access:type_name -> pontoon.admin.v1.PermissionChange
 	4,  // 2: pontoon.admin.v1.RenamePreview.matches:type_name -> pontoon.admin.v1.MatchChange
-	7,  // 3: pontoon.admin.v1.GetRenameResponse.rename:type_name -> pontoon.admin.v1.RenameProgress
-	8,  // 4: pontoon.admin.v1.GetRenameResponse.alias:type_name -> pontoon.admin.v1.RepositoryAlias
-	8,  // 5: pontoon.admin.v1.GetRenameResponse.former_names:type_name -> pontoon.admin.v1.RepositoryAlias
-	15, // 6: pontoon.admin.v1.RepositoryAlias.created:type_name -> google.protobuf.Timestamp
-	15, // 7: pontoon.admin.v1.RepositoryAlias.last_used:type_name -> google.protobuf.Timestamp
-	8,  // 8: pontoon.admin.v1.ListAliasesResponse.aliases:type_name -> pontoon.admin.v1.RepositoryAlias
-	8,  // 9: pontoon.admin.v1.RemoveAliasResponse.alias:type_name -> pontoon.admin.v1.RepositoryAlias
-	0,  // 10: pontoon.admin.v1.RenameService.RenameRepository:input_type -> pontoon.admin.v1.RenameRepositoryRequest
-	5,  // 11: pontoon.admin.v1.RenameService.GetRename:input_type -> pontoon.admin.v1.GetRenameRequest
-	9,  // 12: pontoon.admin.v1.RenameService.CancelRename:input_type -> pontoon.admin.v1.CancelRenameRequest
-	11, // 13: pontoon.admin.v1.RenameService.ListAliases:input_type -> pontoon.admin.v1.ListAliasesRequest
-	13, // 14: pontoon.admin.v1.RenameService.RemoveAlias:input_type -> pontoon.admin.v1.RemoveAliasRequest
-	1,  // 15: pontoon.admin.v1.RenameService.RenameRepository:output_type -> pontoon.admin.v1.RenameRepositoryResponse
-	6,  // 16: pontoon.admin.v1.RenameService.GetRename:output_type -> pontoon.admin.v1.GetRenameResponse
-	10, // 17: pontoon.admin.v1.RenameService.CancelRename:output_type -> pontoon.admin.v1.CancelRenameResponse
-	12, // 18: pontoon.admin.v1.RenameService.ListAliases:output_type -> pontoon.admin.v1.ListAliasesResponse
-	14, // 19: pontoon.admin.v1.RenameService.RemoveAlias:output_type -> pontoon.admin.v1.RemoveAliasResponse
-	15, // [15:20] is the sub-list for method output_type
-	10, // [10:15] is the sub-list for method input_type
-	10, // [10:10] is the sub-list for extension type_name
-	10, // [10:10] is the sub-list for extension extendee
-	0,  // [0:10] is the sub-list for field type_name
+	15, // 3: pontoon.admin.v1.RenamePreview.pulls:type_name -> pontoon.admin.v1.PullComparison
+	7,  // 4: pontoon.admin.v1.GetRenameResponse.rename:type_name -> pontoon.admin.v1.RenameProgress
+	8,  // 5: pontoon.admin.v1.GetRenameResponse.alias:type_name -> pontoon.admin.v1.RepositoryAlias
+	8,  // 6: pontoon.admin.v1.GetRenameResponse.former_names:type_name -> pontoon.admin.v1.RepositoryAlias
+	16, // 7: pontoon.admin.v1.RepositoryAlias.created:type_name -> google.protobuf.Timestamp
+	16, // 8: pontoon.admin.v1.RepositoryAlias.last_used:type_name -> google.protobuf.Timestamp
+	8,  // 9: pontoon.admin.v1.ListAliasesResponse.aliases:type_name -> pontoon.admin.v1.RepositoryAlias
+	8,  // 10: pontoon.admin.v1.RemoveAliasResponse.alias:type_name -> pontoon.admin.v1.RepositoryAlias
+	0,  // 11: pontoon.admin.v1.RenameService.RenameRepository:input_type -> pontoon.admin.v1.RenameRepositoryRequest
+	5,  // 12: pontoon.admin.v1.RenameService.GetRename:input_type -> pontoon.admin.v1.GetRenameRequest
+	9,  // 13: pontoon.admin.v1.RenameService.CancelRename:input_type -> pontoon.admin.v1.CancelRenameRequest
+	11, // 14: pontoon.admin.v1.RenameService.ListAliases:input_type -> pontoon.admin.v1.ListAliasesRequest
+	13, // 15: pontoon.admin.v1.RenameService.RemoveAlias:input_type -> pontoon.admin.v1.RemoveAliasRequest
+	1,  // 16: pontoon.admin.v1.RenameService.RenameRepository:output_type -> pontoon.admin.v1.RenameRepositoryResponse
+	6,  // 17: pontoon.admin.v1.RenameService.GetRename:output_type -> pontoon.admin.v1.GetRenameResponse
+	10, // 18: pontoon.admin.v1.RenameService.CancelRename:output_type -> pontoon.admin.v1.CancelRenameResponse
+	12, // 19: pontoon.admin.v1.RenameService.ListAliases:output_type -> pontoon.admin.v1.ListAliasesResponse
+	14, // 20: pontoon.admin.v1.RenameService.RemoveAlias:output_type -> pontoon.admin.v1.RemoveAliasResponse
+	16, // [16:21] is the sub-list for method output_type
+	11, // [11:16] is the sub-list for method input_type
+	11, // [11:11] is the sub-list for extension type_name
+	11, // [11:11] is the sub-list for extension extendee
+	0,  // [0:11] is the sub-list for field type_name
 }
 
 func init() { file_pontoon_admin_v1_rename_proto_init() }
@@ -1084,6 +1095,7 @@ func file_pontoon_admin_v1_rename_proto_init() {
 	if File_pontoon_admin_v1_rename_proto != nil {
 		return
 	}
+	file_pontoon_admin_v1_verdict_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

@@ -180,7 +180,11 @@ type SetVerdictPolicyResponse struct {
 	// One sentence for each likely mistake.
 	Warnings []string `protobuf:"bytes,7,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	// The warnings that say that a rule may have no effect, each with its rule.
-	RuleWarnings  []*RuleWarning `protobuf:"bytes,8,rep,name=rule_warnings,json=ruleWarnings,proto3" json:"rule_warnings,omitempty"`
+	RuleWarnings []*RuleWarning `protobuf:"bytes,8,rep,name=rule_warnings,json=ruleWarnings,proto3" json:"rule_warnings,omitempty"`
+	// For a preview, the number of untagged images that a rule applies to. They count in unmet, pending and pulls_refused.
+	Untagged int64 `protobuf:"varint,9,opt,name=untagged,proto3" json:"untagged,omitempty"`
+	// For a preview, the pulls that would change.
+	Pulls         *PullComparison `protobuf:"bytes,10,opt,name=pulls,proto3" json:"pulls,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -271,6 +275,216 @@ func (x *SetVerdictPolicyResponse) GetRuleWarnings() []*RuleWarning {
 	return nil
 }
 
+func (x *SetVerdictPolicyResponse) GetUntagged() int64 {
+	if x != nil {
+		return x.Untagged
+	}
+	return 0
+}
+
+func (x *SetVerdictPolicyResponse) GetPulls() *PullComparison {
+	if x != nil {
+		return x.Pulls
+	}
+	return nil
+}
+
+// PullComparison lists the pulls that signature and vulnerability policies decide differently after a change, for a client
+// that cannot push. It omits the repositories that the caller may not review, and is absent if no rule is affected.
+type PullComparison struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The number of pulls that were compared.
+	Compared int64 `protobuf:"varint,1,opt,name=compared,proto3" json:"compared,omitempty"`
+	// The numbers of changes, by their new result.
+	Denied  int64 `protobuf:"varint,2,opt,name=denied,proto3" json:"denied,omitempty"`
+	Allowed int64 `protobuf:"varint,3,opt,name=allowed,proto3" json:"allowed,omitempty"`
+	Pending int64 `protobuf:"varint,4,opt,name=pending,proto3" json:"pending,omitempty"`
+	// An upper bound of the pulls that were not compared, because the time ran out or they are pending before and after.
+	Unchecked int64 `protobuf:"varint,5,opt,name=unchecked,proto3" json:"unchecked,omitempty"`
+	// The first 100 changes with each result: pinned images, then tags, then other manifests.
+	Changes []*PullChange `protobuf:"bytes,6,rep,name=changes,proto3" json:"changes,omitempty"`
+	// The changes and the unchecked pulls in sentences.
+	Summary       []string `protobuf:"bytes,7,rep,name=summary,proto3" json:"summary,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PullComparison) Reset() {
+	*x = PullComparison{}
+	mi := &file_pontoon_admin_v1_verdict_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PullComparison) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PullComparison) ProtoMessage() {}
+
+func (x *PullComparison) ProtoReflect() protoreflect.Message {
+	mi := &file_pontoon_admin_v1_verdict_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PullComparison.ProtoReflect.Descriptor instead.
+func (*PullComparison) Descriptor() ([]byte, []int) {
+	return file_pontoon_admin_v1_verdict_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *PullComparison) GetCompared() int64 {
+	if x != nil {
+		return x.Compared
+	}
+	return 0
+}
+
+func (x *PullComparison) GetDenied() int64 {
+	if x != nil {
+		return x.Denied
+	}
+	return 0
+}
+
+func (x *PullComparison) GetAllowed() int64 {
+	if x != nil {
+		return x.Allowed
+	}
+	return 0
+}
+
+func (x *PullComparison) GetPending() int64 {
+	if x != nil {
+		return x.Pending
+	}
+	return 0
+}
+
+func (x *PullComparison) GetUnchecked() int64 {
+	if x != nil {
+		return x.Unchecked
+	}
+	return 0
+}
+
+func (x *PullComparison) GetChanges() []*PullChange {
+	if x != nil {
+		return x.Changes
+	}
+	return nil
+}
+
+func (x *PullComparison) GetSummary() []string {
+	if x != nil {
+		return x.Summary
+	}
+	return nil
+}
+
+// PullChange is a pull whose result changes.
+type PullChange struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// For a rename, the old name.
+	Repository string `protobuf:"bytes,1,opt,name=repository,proto3" json:"repository,omitempty"`
+	// Empty for a pull by digest. The change of a tag may also apply to pulls of its digest.
+	Tag    string `protobuf:"bytes,2,opt,name=tag,proto3" json:"tag,omitempty"`
+	Digest string `protobuf:"bytes,3,opt,name=digest,proto3" json:"digest,omitempty"`
+	Pinned bool   `protobuf:"varint,4,opt,name=pinned,proto3" json:"pinned,omitempty"`
+	// One of allowed, denied, or pending if a verification or scan has yet to decide.
+	Before string `protobuf:"bytes,5,opt,name=before,proto3" json:"before,omitempty"`
+	After  string `protobuf:"bytes,6,opt,name=after,proto3" json:"after,omitempty"`
+	// The rule that denies the pull, or that no longer does.
+	Reason        string `protobuf:"bytes,7,opt,name=reason,proto3" json:"reason,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PullChange) Reset() {
+	*x = PullChange{}
+	mi := &file_pontoon_admin_v1_verdict_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PullChange) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PullChange) ProtoMessage() {}
+
+func (x *PullChange) ProtoReflect() protoreflect.Message {
+	mi := &file_pontoon_admin_v1_verdict_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PullChange.ProtoReflect.Descriptor instead.
+func (*PullChange) Descriptor() ([]byte, []int) {
+	return file_pontoon_admin_v1_verdict_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *PullChange) GetRepository() string {
+	if x != nil {
+		return x.Repository
+	}
+	return ""
+}
+
+func (x *PullChange) GetTag() string {
+	if x != nil {
+		return x.Tag
+	}
+	return ""
+}
+
+func (x *PullChange) GetDigest() string {
+	if x != nil {
+		return x.Digest
+	}
+	return ""
+}
+
+func (x *PullChange) GetPinned() bool {
+	if x != nil {
+		return x.Pinned
+	}
+	return false
+}
+
+func (x *PullChange) GetBefore() string {
+	if x != nil {
+		return x.Before
+	}
+	return ""
+}
+
+func (x *PullChange) GetAfter() string {
+	if x != nil {
+		return x.After
+	}
+	return ""
+}
+
+func (x *PullChange) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
 // RuleWarning is a warning about one rule of a policy.
 type RuleWarning struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -286,7 +500,7 @@ type RuleWarning struct {
 
 func (x *RuleWarning) Reset() {
 	*x = RuleWarning{}
-	mi := &file_pontoon_admin_v1_verdict_proto_msgTypes[4]
+	mi := &file_pontoon_admin_v1_verdict_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -298,7 +512,7 @@ func (x *RuleWarning) String() string {
 func (*RuleWarning) ProtoMessage() {}
 
 func (x *RuleWarning) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_verdict_proto_msgTypes[4]
+	mi := &file_pontoon_admin_v1_verdict_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -311,7 +525,7 @@ func (x *RuleWarning) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RuleWarning.ProtoReflect.Descriptor instead.
 func (*RuleWarning) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_verdict_proto_rawDescGZIP(), []int{4}
+	return file_pontoon_admin_v1_verdict_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *RuleWarning) GetRule() string {
@@ -345,16 +559,18 @@ type ListVerdictsRequest struct {
 	Severity      string `protobuf:"bytes,3,opt,name=severity,proto3" json:"severity,omitempty"`
 	Vulnerability string `protobuf:"bytes,4,opt,name=vulnerability,proto3" json:"vulnerability,omitempty"`
 	Failing       bool   `protobuf:"varint,5,opt,name=failing,proto3" json:"failing,omitempty"`
-	// The number of tags to examine. A page may therefore be empty and still be followed by another page.
-	PageSize      int32  `protobuf:"varint,6,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
-	PageToken     string `protobuf:"bytes,7,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
+	// The number of tags and manifests to examine. A page may therefore be empty and still be followed by another page.
+	PageSize  int32  `protobuf:"varint,6,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
+	PageToken string `protobuf:"bytes,7,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
+	// Also list the images without a tag.
+	Untagged      bool `protobuf:"varint,8,opt,name=untagged,proto3" json:"untagged,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ListVerdictsRequest) Reset() {
 	*x = ListVerdictsRequest{}
-	mi := &file_pontoon_admin_v1_verdict_proto_msgTypes[5]
+	mi := &file_pontoon_admin_v1_verdict_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -366,7 +582,7 @@ func (x *ListVerdictsRequest) String() string {
 func (*ListVerdictsRequest) ProtoMessage() {}
 
 func (x *ListVerdictsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_verdict_proto_msgTypes[5]
+	mi := &file_pontoon_admin_v1_verdict_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -379,7 +595,7 @@ func (x *ListVerdictsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListVerdictsRequest.ProtoReflect.Descriptor instead.
 func (*ListVerdictsRequest) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_verdict_proto_rawDescGZIP(), []int{5}
+	return file_pontoon_admin_v1_verdict_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *ListVerdictsRequest) GetRepositories() string {
@@ -431,17 +647,26 @@ func (x *ListVerdictsRequest) GetPageToken() string {
 	return ""
 }
 
+func (x *ListVerdictsRequest) GetUntagged() bool {
+	if x != nil {
+		return x.Untagged
+	}
+	return false
+}
+
 type ListVerdictsResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Tags          []*TagVerdict          `protobuf:"bytes,1,rep,name=tags,proto3" json:"tags,omitempty"`
 	NextPageToken string                 `protobuf:"bytes,2,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
+	// If requested, the images without a tag, with the rules for a pull by digest. A platform is listed only if it is pinned.
+	Untagged      []*TagVerdict `protobuf:"bytes,3,rep,name=untagged,proto3" json:"untagged,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ListVerdictsResponse) Reset() {
 	*x = ListVerdictsResponse{}
-	mi := &file_pontoon_admin_v1_verdict_proto_msgTypes[6]
+	mi := &file_pontoon_admin_v1_verdict_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -453,7 +678,7 @@ func (x *ListVerdictsResponse) String() string {
 func (*ListVerdictsResponse) ProtoMessage() {}
 
 func (x *ListVerdictsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_verdict_proto_msgTypes[6]
+	mi := &file_pontoon_admin_v1_verdict_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -466,7 +691,7 @@ func (x *ListVerdictsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListVerdictsResponse.ProtoReflect.Descriptor instead.
 func (*ListVerdictsResponse) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_verdict_proto_rawDescGZIP(), []int{6}
+	return file_pontoon_admin_v1_verdict_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ListVerdictsResponse) GetTags() []*TagVerdict {
@@ -481,6 +706,13 @@ func (x *ListVerdictsResponse) GetNextPageToken() string {
 		return x.NextPageToken
 	}
 	return ""
+}
+
+func (x *ListVerdictsResponse) GetUntagged() []*TagVerdict {
+	if x != nil {
+		return x.Untagged
+	}
+	return nil
 }
 
 type TagVerdict struct {
@@ -505,7 +737,7 @@ type TagVerdict struct {
 
 func (x *TagVerdict) Reset() {
 	*x = TagVerdict{}
-	mi := &file_pontoon_admin_v1_verdict_proto_msgTypes[7]
+	mi := &file_pontoon_admin_v1_verdict_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -517,7 +749,7 @@ func (x *TagVerdict) String() string {
 func (*TagVerdict) ProtoMessage() {}
 
 func (x *TagVerdict) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_verdict_proto_msgTypes[7]
+	mi := &file_pontoon_admin_v1_verdict_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -530,7 +762,7 @@ func (x *TagVerdict) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TagVerdict.ProtoReflect.Descriptor instead.
 func (*TagVerdict) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_verdict_proto_rawDescGZIP(), []int{7}
+	return file_pontoon_admin_v1_verdict_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *TagVerdict) GetRepository() string {
@@ -625,7 +857,7 @@ type Ruling struct {
 
 func (x *Ruling) Reset() {
 	*x = Ruling{}
-	mi := &file_pontoon_admin_v1_verdict_proto_msgTypes[8]
+	mi := &file_pontoon_admin_v1_verdict_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -637,7 +869,7 @@ func (x *Ruling) String() string {
 func (*Ruling) ProtoMessage() {}
 
 func (x *Ruling) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_verdict_proto_msgTypes[8]
+	mi := &file_pontoon_admin_v1_verdict_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -650,7 +882,7 @@ func (x *Ruling) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ruling.ProtoReflect.Descriptor instead.
 func (*Ruling) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_verdict_proto_rawDescGZIP(), []int{8}
+	return file_pontoon_admin_v1_verdict_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Ruling) GetRule() string {
@@ -753,7 +985,7 @@ type ExplainVerdictRequest struct {
 
 func (x *ExplainVerdictRequest) Reset() {
 	*x = ExplainVerdictRequest{}
-	mi := &file_pontoon_admin_v1_verdict_proto_msgTypes[9]
+	mi := &file_pontoon_admin_v1_verdict_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -765,7 +997,7 @@ func (x *ExplainVerdictRequest) String() string {
 func (*ExplainVerdictRequest) ProtoMessage() {}
 
 func (x *ExplainVerdictRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_verdict_proto_msgTypes[9]
+	mi := &file_pontoon_admin_v1_verdict_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -778,7 +1010,7 @@ func (x *ExplainVerdictRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainVerdictRequest.ProtoReflect.Descriptor instead.
 func (*ExplainVerdictRequest) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_verdict_proto_rawDescGZIP(), []int{9}
+	return file_pontoon_admin_v1_verdict_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ExplainVerdictRequest) GetRepository() string {
@@ -832,7 +1064,7 @@ type ExplainVerdictResponse struct {
 
 func (x *ExplainVerdictResponse) Reset() {
 	*x = ExplainVerdictResponse{}
-	mi := &file_pontoon_admin_v1_verdict_proto_msgTypes[10]
+	mi := &file_pontoon_admin_v1_verdict_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -844,7 +1076,7 @@ func (x *ExplainVerdictResponse) String() string {
 func (*ExplainVerdictResponse) ProtoMessage() {}
 
 func (x *ExplainVerdictResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_verdict_proto_msgTypes[10]
+	mi := &file_pontoon_admin_v1_verdict_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -857,7 +1089,7 @@ func (x *ExplainVerdictResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainVerdictResponse.ProtoReflect.Descriptor instead.
 func (*ExplainVerdictResponse) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_verdict_proto_rawDescGZIP(), []int{10}
+	return file_pontoon_admin_v1_verdict_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ExplainVerdictResponse) GetImage() *TagVerdict {
@@ -945,7 +1177,7 @@ type ImageSignature struct {
 
 func (x *ImageSignature) Reset() {
 	*x = ImageSignature{}
-	mi := &file_pontoon_admin_v1_verdict_proto_msgTypes[11]
+	mi := &file_pontoon_admin_v1_verdict_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -957,7 +1189,7 @@ func (x *ImageSignature) String() string {
 func (*ImageSignature) ProtoMessage() {}
 
 func (x *ImageSignature) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_verdict_proto_msgTypes[11]
+	mi := &file_pontoon_admin_v1_verdict_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -970,7 +1202,7 @@ func (x *ImageSignature) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImageSignature.ProtoReflect.Descriptor instead.
 func (*ImageSignature) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_verdict_proto_rawDescGZIP(), []int{11}
+	return file_pontoon_admin_v1_verdict_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ImageSignature) GetId() string {
@@ -1061,7 +1293,7 @@ type ScanReport struct {
 
 func (x *ScanReport) Reset() {
 	*x = ScanReport{}
-	mi := &file_pontoon_admin_v1_verdict_proto_msgTypes[12]
+	mi := &file_pontoon_admin_v1_verdict_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1073,7 +1305,7 @@ func (x *ScanReport) String() string {
 func (*ScanReport) ProtoMessage() {}
 
 func (x *ScanReport) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_verdict_proto_msgTypes[12]
+	mi := &file_pontoon_admin_v1_verdict_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1086,7 +1318,7 @@ func (x *ScanReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScanReport.ProtoReflect.Descriptor instead.
 func (*ScanReport) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_verdict_proto_rawDescGZIP(), []int{12}
+	return file_pontoon_admin_v1_verdict_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ScanReport) GetPlatform() string {
@@ -1193,7 +1425,7 @@ type Vulnerability struct {
 
 func (x *Vulnerability) Reset() {
 	*x = Vulnerability{}
-	mi := &file_pontoon_admin_v1_verdict_proto_msgTypes[13]
+	mi := &file_pontoon_admin_v1_verdict_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1205,7 +1437,7 @@ func (x *Vulnerability) String() string {
 func (*Vulnerability) ProtoMessage() {}
 
 func (x *Vulnerability) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_verdict_proto_msgTypes[13]
+	mi := &file_pontoon_admin_v1_verdict_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1218,7 +1450,7 @@ func (x *Vulnerability) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Vulnerability.ProtoReflect.Descriptor instead.
 func (*Vulnerability) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_verdict_proto_rawDescGZIP(), []int{13}
+	return file_pontoon_admin_v1_verdict_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Vulnerability) GetId() string {
@@ -1326,7 +1558,7 @@ type Attachment struct {
 
 func (x *Attachment) Reset() {
 	*x = Attachment{}
-	mi := &file_pontoon_admin_v1_verdict_proto_msgTypes[14]
+	mi := &file_pontoon_admin_v1_verdict_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1338,7 +1570,7 @@ func (x *Attachment) String() string {
 func (*Attachment) ProtoMessage() {}
 
 func (x *Attachment) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_verdict_proto_msgTypes[14]
+	mi := &file_pontoon_admin_v1_verdict_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1351,7 +1583,7 @@ func (x *Attachment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Attachment.ProtoReflect.Descriptor instead.
 func (*Attachment) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_verdict_proto_rawDescGZIP(), []int{14}
+	return file_pontoon_admin_v1_verdict_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Attachment) GetDigest() string {
@@ -1396,7 +1628,7 @@ type Exemption struct {
 
 func (x *Exemption) Reset() {
 	*x = Exemption{}
-	mi := &file_pontoon_admin_v1_verdict_proto_msgTypes[15]
+	mi := &file_pontoon_admin_v1_verdict_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1408,7 +1640,7 @@ func (x *Exemption) String() string {
 func (*Exemption) ProtoMessage() {}
 
 func (x *Exemption) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_verdict_proto_msgTypes[15]
+	mi := &file_pontoon_admin_v1_verdict_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1421,7 +1653,7 @@ func (x *Exemption) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Exemption.ProtoReflect.Descriptor instead.
 func (*Exemption) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_verdict_proto_rawDescGZIP(), []int{15}
+	return file_pontoon_admin_v1_verdict_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Exemption) GetName() string {
@@ -1503,7 +1735,7 @@ type Revocation struct {
 
 func (x *Revocation) Reset() {
 	*x = Revocation{}
-	mi := &file_pontoon_admin_v1_verdict_proto_msgTypes[16]
+	mi := &file_pontoon_admin_v1_verdict_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1515,7 +1747,7 @@ func (x *Revocation) String() string {
 func (*Revocation) ProtoMessage() {}
 
 func (x *Revocation) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_verdict_proto_msgTypes[16]
+	mi := &file_pontoon_admin_v1_verdict_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1528,7 +1760,7 @@ func (x *Revocation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Revocation.ProtoReflect.Descriptor instead.
 func (*Revocation) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_verdict_proto_rawDescGZIP(), []int{16}
+	return file_pontoon_admin_v1_verdict_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Revocation) GetWhat() string {
@@ -1574,7 +1806,7 @@ type ListExceptionsRequest struct {
 
 func (x *ListExceptionsRequest) Reset() {
 	*x = ListExceptionsRequest{}
-	mi := &file_pontoon_admin_v1_verdict_proto_msgTypes[17]
+	mi := &file_pontoon_admin_v1_verdict_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1586,7 +1818,7 @@ func (x *ListExceptionsRequest) String() string {
 func (*ListExceptionsRequest) ProtoMessage() {}
 
 func (x *ListExceptionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_verdict_proto_msgTypes[17]
+	mi := &file_pontoon_admin_v1_verdict_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1599,7 +1831,7 @@ func (x *ListExceptionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListExceptionsRequest.ProtoReflect.Descriptor instead.
 func (*ListExceptionsRequest) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_verdict_proto_rawDescGZIP(), []int{17}
+	return file_pontoon_admin_v1_verdict_proto_rawDescGZIP(), []int{19}
 }
 
 type ListExceptionsResponse struct {
@@ -1612,7 +1844,7 @@ type ListExceptionsResponse struct {
 
 func (x *ListExceptionsResponse) Reset() {
 	*x = ListExceptionsResponse{}
-	mi := &file_pontoon_admin_v1_verdict_proto_msgTypes[18]
+	mi := &file_pontoon_admin_v1_verdict_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1624,7 +1856,7 @@ func (x *ListExceptionsResponse) String() string {
 func (*ListExceptionsResponse) ProtoMessage() {}
 
 func (x *ListExceptionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_verdict_proto_msgTypes[18]
+	mi := &file_pontoon_admin_v1_verdict_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1637,7 +1869,7 @@ func (x *ListExceptionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListExceptionsResponse.ProtoReflect.Descriptor instead.
 func (*ListExceptionsResponse) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_verdict_proto_rawDescGZIP(), []int{18}
+	return file_pontoon_admin_v1_verdict_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *ListExceptionsResponse) GetExemptions() []*Exemption {
@@ -1657,14 +1889,16 @@ func (x *ListExceptionsResponse) GetRevocations() []*Revocation {
 type SetExemptionRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Replaces the exemption with the same name and repositories, or deletes it if until is absent. digest may be a tag.
-	Exemption     *Exemption `protobuf:"bytes,1,opt,name=exemption,proto3" json:"exemption,omitempty"`
+	Exemption *Exemption `protobuf:"bytes,1,opt,name=exemption,proto3" json:"exemption,omitempty"`
+	// If true, nothing is changed, and the response has the pulls that would change.
+	DryRun        bool `protobuf:"varint,2,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *SetExemptionRequest) Reset() {
 	*x = SetExemptionRequest{}
-	mi := &file_pontoon_admin_v1_verdict_proto_msgTypes[19]
+	mi := &file_pontoon_admin_v1_verdict_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1676,7 +1910,7 @@ func (x *SetExemptionRequest) String() string {
 func (*SetExemptionRequest) ProtoMessage() {}
 
 func (x *SetExemptionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_verdict_proto_msgTypes[19]
+	mi := &file_pontoon_admin_v1_verdict_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1689,7 +1923,7 @@ func (x *SetExemptionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetExemptionRequest.ProtoReflect.Descriptor instead.
 func (*SetExemptionRequest) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_verdict_proto_rawDescGZIP(), []int{19}
+	return file_pontoon_admin_v1_verdict_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *SetExemptionRequest) GetExemption() *Exemption {
@@ -1699,16 +1933,24 @@ func (x *SetExemptionRequest) GetExemption() *Exemption {
 	return nil
 }
 
+func (x *SetExemptionRequest) GetDryRun() bool {
+	if x != nil {
+		return x.DryRun
+	}
+	return false
+}
+
 type SetExemptionResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Exemption     *Exemption             `protobuf:"bytes,1,opt,name=exemption,proto3" json:"exemption,omitempty"`
+	Pulls         *PullComparison        `protobuf:"bytes,2,opt,name=pulls,proto3" json:"pulls,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *SetExemptionResponse) Reset() {
 	*x = SetExemptionResponse{}
-	mi := &file_pontoon_admin_v1_verdict_proto_msgTypes[20]
+	mi := &file_pontoon_admin_v1_verdict_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1720,7 +1962,7 @@ func (x *SetExemptionResponse) String() string {
 func (*SetExemptionResponse) ProtoMessage() {}
 
 func (x *SetExemptionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_verdict_proto_msgTypes[20]
+	mi := &file_pontoon_admin_v1_verdict_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1733,12 +1975,19 @@ func (x *SetExemptionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetExemptionResponse.ProtoReflect.Descriptor instead.
 func (*SetExemptionResponse) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_verdict_proto_rawDescGZIP(), []int{20}
+	return file_pontoon_admin_v1_verdict_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *SetExemptionResponse) GetExemption() *Exemption {
 	if x != nil {
 		return x.Exemption
+	}
+	return nil
+}
+
+func (x *SetExemptionResponse) GetPulls() *PullComparison {
+	if x != nil {
+		return x.Pulls
 	}
 	return nil
 }
@@ -1754,7 +2003,7 @@ type SetRevocationRequest struct {
 
 func (x *SetRevocationRequest) Reset() {
 	*x = SetRevocationRequest{}
-	mi := &file_pontoon_admin_v1_verdict_proto_msgTypes[21]
+	mi := &file_pontoon_admin_v1_verdict_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1766,7 +2015,7 @@ func (x *SetRevocationRequest) String() string {
 func (*SetRevocationRequest) ProtoMessage() {}
 
 func (x *SetRevocationRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_verdict_proto_msgTypes[21]
+	mi := &file_pontoon_admin_v1_verdict_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1779,7 +2028,7 @@ func (x *SetRevocationRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetRevocationRequest.ProtoReflect.Descriptor instead.
 func (*SetRevocationRequest) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_verdict_proto_rawDescGZIP(), []int{21}
+	return file_pontoon_admin_v1_verdict_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *SetRevocationRequest) GetRevocation() *Revocation {
@@ -1805,7 +2054,7 @@ type SetRevocationResponse struct {
 
 func (x *SetRevocationResponse) Reset() {
 	*x = SetRevocationResponse{}
-	mi := &file_pontoon_admin_v1_verdict_proto_msgTypes[22]
+	mi := &file_pontoon_admin_v1_verdict_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1817,7 +2066,7 @@ func (x *SetRevocationResponse) String() string {
 func (*SetRevocationResponse) ProtoMessage() {}
 
 func (x *SetRevocationResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_verdict_proto_msgTypes[22]
+	mi := &file_pontoon_admin_v1_verdict_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1830,7 +2079,7 @@ func (x *SetRevocationResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetRevocationResponse.ProtoReflect.Descriptor instead.
 func (*SetRevocationResponse) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_verdict_proto_rawDescGZIP(), []int{22}
+	return file_pontoon_admin_v1_verdict_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *SetRevocationResponse) GetRevocation() *Revocation {
@@ -1851,7 +2100,7 @@ const file_pontoon_admin_v1_verdict_proto_rawDesc = "" +
 	"\x17SetVerdictPolicyRequest\x126\n" +
 	"\x06policy\x18\x01 \x01(\v2\x1e.pontoon.meta.v1.VerdictPolicyR\x06policy\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x04R\brevision\x12\x18\n" +
-	"\apreview\x18\x03 \x01(\bR\apreview\"\xb9\x02\n" +
+	"\apreview\x18\x03 \x01(\bR\apreview\"\x8d\x03\n" +
 	"\x18SetVerdictPolicyResponse\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12\x12\n" +
 	"\x04tags\x18\x02 \x01(\x03R\x04tags\x12\x14\n" +
@@ -1860,11 +2109,33 @@ const file_pontoon_admin_v1_verdict_proto_rawDesc = "" +
 	"\bexamples\x18\x05 \x03(\v2\x1c.pontoon.admin.v1.TagVerdictR\bexamples\x12#\n" +
 	"\rpulls_refused\x18\x06 \x01(\x03R\fpullsRefused\x12\x1a\n" +
 	"\bwarnings\x18\a \x03(\tR\bwarnings\x12B\n" +
-	"\rrule_warnings\x18\b \x03(\v2\x1d.pontoon.admin.v1.RuleWarningR\fruleWarnings\"j\n" +
+	"\rrule_warnings\x18\b \x03(\v2\x1d.pontoon.admin.v1.RuleWarningR\fruleWarnings\x12\x1a\n" +
+	"\buntagged\x18\t \x01(\x03R\buntagged\x126\n" +
+	"\x05pulls\x18\n" +
+	" \x01(\v2 .pontoon.admin.v1.PullComparisonR\x05pulls\"\xe8\x01\n" +
+	"\x0ePullComparison\x12\x1a\n" +
+	"\bcompared\x18\x01 \x01(\x03R\bcompared\x12\x16\n" +
+	"\x06denied\x18\x02 \x01(\x03R\x06denied\x12\x18\n" +
+	"\aallowed\x18\x03 \x01(\x03R\aallowed\x12\x18\n" +
+	"\apending\x18\x04 \x01(\x03R\apending\x12\x1c\n" +
+	"\tunchecked\x18\x05 \x01(\x03R\tunchecked\x126\n" +
+	"\achanges\x18\x06 \x03(\v2\x1c.pontoon.admin.v1.PullChangeR\achanges\x12\x18\n" +
+	"\asummary\x18\a \x03(\tR\asummary\"\xb4\x01\n" +
+	"\n" +
+	"PullChange\x12\x1e\n" +
+	"\n" +
+	"repository\x18\x01 \x01(\tR\n" +
+	"repository\x12\x10\n" +
+	"\x03tag\x18\x02 \x01(\tR\x03tag\x12\x16\n" +
+	"\x06digest\x18\x03 \x01(\tR\x06digest\x12\x16\n" +
+	"\x06pinned\x18\x04 \x01(\bR\x06pinned\x12\x16\n" +
+	"\x06before\x18\x05 \x01(\tR\x06before\x12\x14\n" +
+	"\x05after\x18\x06 \x01(\tR\x05after\x12\x16\n" +
+	"\x06reason\x18\a \x01(\tR\x06reason\"j\n" +
 	"\vRuleWarning\x12\x12\n" +
 	"\x04rule\x18\x01 \x01(\tR\x04rule\x12-\n" +
 	"\x12vulnerability_rule\x18\x02 \x01(\bR\x11vulnerabilityRule\x12\x18\n" +
-	"\amessage\x18\x03 \x01(\tR\amessage\"\xed\x01\n" +
+	"\amessage\x18\x03 \x01(\tR\amessage\"\x89\x02\n" +
 	"\x13ListVerdictsRequest\x12\"\n" +
 	"\frepositories\x18\x01 \x01(\tR\frepositories\x12\x1a\n" +
 	"\bunsigned\x18\x02 \x01(\bR\bunsigned\x12\x1a\n" +
@@ -1873,10 +2144,12 @@ const file_pontoon_admin_v1_verdict_proto_rawDesc = "" +
 	"\afailing\x18\x05 \x01(\bR\afailing\x12\x1b\n" +
 	"\tpage_size\x18\x06 \x01(\x05R\bpageSize\x12\x1d\n" +
 	"\n" +
-	"page_token\x18\a \x01(\tR\tpageToken\"p\n" +
+	"page_token\x18\a \x01(\tR\tpageToken\x12\x1a\n" +
+	"\buntagged\x18\b \x01(\bR\buntagged\"\xaa\x01\n" +
 	"\x14ListVerdictsResponse\x120\n" +
 	"\x04tags\x18\x01 \x03(\v2\x1c.pontoon.admin.v1.TagVerdictR\x04tags\x12&\n" +
-	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\"\xf9\x02\n" +
+	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\x128\n" +
+	"\buntagged\x18\x03 \x03(\v2\x1c.pontoon.admin.v1.TagVerdictR\buntagged\"\xf9\x02\n" +
 	"\n" +
 	"TagVerdict\x12\x1e\n" +
 	"\n" +
@@ -1994,11 +2267,13 @@ const file_pontoon_admin_v1_verdict_proto_rawDesc = "" +
 	"\n" +
 	"exemptions\x18\x01 \x03(\v2\x1b.pontoon.admin.v1.ExemptionR\n" +
 	"exemptions\x12>\n" +
-	"\vrevocations\x18\x02 \x03(\v2\x1c.pontoon.admin.v1.RevocationR\vrevocations\"P\n" +
+	"\vrevocations\x18\x02 \x03(\v2\x1c.pontoon.admin.v1.RevocationR\vrevocations\"i\n" +
 	"\x13SetExemptionRequest\x129\n" +
-	"\texemption\x18\x01 \x01(\v2\x1b.pontoon.admin.v1.ExemptionR\texemption\"Q\n" +
+	"\texemption\x18\x01 \x01(\v2\x1b.pontoon.admin.v1.ExemptionR\texemption\x12\x17\n" +
+	"\adry_run\x18\x02 \x01(\bR\x06dryRun\"\x89\x01\n" +
 	"\x14SetExemptionResponse\x129\n" +
-	"\texemption\x18\x01 \x01(\v2\x1b.pontoon.admin.v1.ExemptionR\texemption\"h\n" +
+	"\texemption\x18\x01 \x01(\v2\x1b.pontoon.admin.v1.ExemptionR\texemption\x126\n" +
+	"\x05pulls\x18\x02 \x01(\v2 .pontoon.admin.v1.PullComparisonR\x05pulls\"h\n" +
 	"\x14SetRevocationRequest\x12<\n" +
 	"\n" +
 	"revocation\x18\x01 \x01(\v2\x1c.pontoon.admin.v1.RevocationR\n" +
@@ -2029,84 +2304,90 @@ func file_pontoon_admin_v1_verdict_proto_rawDescGZIP() []byte {
 	return file_pontoon_admin_v1_verdict_proto_rawDescData
 }
 
-var file_pontoon_admin_v1_verdict_proto_msgTypes = make([]protoimpl.MessageInfo, 24)
+var file_pontoon_admin_v1_verdict_proto_msgTypes = make([]protoimpl.MessageInfo, 26)
 var file_pontoon_admin_v1_verdict_proto_goTypes = []any{
 	(*GetVerdictPolicyRequest)(nil),  // 0: pontoon.admin.v1.GetVerdictPolicyRequest
 	(*GetVerdictPolicyResponse)(nil), // 1: pontoon.admin.v1.GetVerdictPolicyResponse
 	(*SetVerdictPolicyRequest)(nil),  // 2: pontoon.admin.v1.SetVerdictPolicyRequest
 	(*SetVerdictPolicyResponse)(nil), // 3: pontoon.admin.v1.SetVerdictPolicyResponse
-	(*RuleWarning)(nil),              // 4: pontoon.admin.v1.RuleWarning
-	(*ListVerdictsRequest)(nil),      // 5: pontoon.admin.v1.ListVerdictsRequest
-	(*ListVerdictsResponse)(nil),     // 6: pontoon.admin.v1.ListVerdictsResponse
-	(*TagVerdict)(nil),               // 7: pontoon.admin.v1.TagVerdict
-	(*Ruling)(nil),                   // 8: pontoon.admin.v1.Ruling
-	(*ExplainVerdictRequest)(nil),    // 9: pontoon.admin.v1.ExplainVerdictRequest
-	(*ExplainVerdictResponse)(nil),   // 10: pontoon.admin.v1.ExplainVerdictResponse
-	(*ImageSignature)(nil),           // 11: pontoon.admin.v1.ImageSignature
-	(*ScanReport)(nil),               // 12: pontoon.admin.v1.ScanReport
-	(*Vulnerability)(nil),            // 13: pontoon.admin.v1.Vulnerability
-	(*Attachment)(nil),               // 14: pontoon.admin.v1.Attachment
-	(*Exemption)(nil),                // 15: pontoon.admin.v1.Exemption
-	(*Revocation)(nil),               // 16: pontoon.admin.v1.Revocation
-	(*ListExceptionsRequest)(nil),    // 17: pontoon.admin.v1.ListExceptionsRequest
-	(*ListExceptionsResponse)(nil),   // 18: pontoon.admin.v1.ListExceptionsResponse
-	(*SetExemptionRequest)(nil),      // 19: pontoon.admin.v1.SetExemptionRequest
-	(*SetExemptionResponse)(nil),     // 20: pontoon.admin.v1.SetExemptionResponse
-	(*SetRevocationRequest)(nil),     // 21: pontoon.admin.v1.SetRevocationRequest
-	(*SetRevocationResponse)(nil),    // 22: pontoon.admin.v1.SetRevocationResponse
-	nil,                              // 23: pontoon.admin.v1.TagVerdict.FindingsEntry
-	(*v1.VerdictPolicy)(nil),         // 24: pontoon.meta.v1.VerdictPolicy
-	(*Act)(nil),                      // 25: pontoon.admin.v1.Act
-	(*timestamppb.Timestamp)(nil),    // 26: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),      // 27: google.protobuf.Duration
+	(*PullComparison)(nil),           // 4: pontoon.admin.v1.PullComparison
+	(*PullChange)(nil),               // 5: pontoon.admin.v1.PullChange
+	(*RuleWarning)(nil),              // 6: pontoon.admin.v1.RuleWarning
+	(*ListVerdictsRequest)(nil),      // 7: pontoon.admin.v1.ListVerdictsRequest
+	(*ListVerdictsResponse)(nil),     // 8: pontoon.admin.v1.ListVerdictsResponse
+	(*TagVerdict)(nil),               // 9: pontoon.admin.v1.TagVerdict
+	(*Ruling)(nil),                   // 10: pontoon.admin.v1.Ruling
+	(*ExplainVerdictRequest)(nil),    // 11: pontoon.admin.v1.ExplainVerdictRequest
+	(*ExplainVerdictResponse)(nil),   // 12: pontoon.admin.v1.ExplainVerdictResponse
+	(*ImageSignature)(nil),           // 13: pontoon.admin.v1.ImageSignature
+	(*ScanReport)(nil),               // 14: pontoon.admin.v1.ScanReport
+	(*Vulnerability)(nil),            // 15: pontoon.admin.v1.Vulnerability
+	(*Attachment)(nil),               // 16: pontoon.admin.v1.Attachment
+	(*Exemption)(nil),                // 17: pontoon.admin.v1.Exemption
+	(*Revocation)(nil),               // 18: pontoon.admin.v1.Revocation
+	(*ListExceptionsRequest)(nil),    // 19: pontoon.admin.v1.ListExceptionsRequest
+	(*ListExceptionsResponse)(nil),   // 20: pontoon.admin.v1.ListExceptionsResponse
+	(*SetExemptionRequest)(nil),      // 21: pontoon.admin.v1.SetExemptionRequest
+	(*SetExemptionResponse)(nil),     // 22: pontoon.admin.v1.SetExemptionResponse
+	(*SetRevocationRequest)(nil),     // 23: pontoon.admin.v1.SetRevocationRequest
+	(*SetRevocationResponse)(nil),    // 24: pontoon.admin.v1.SetRevocationResponse
+	nil,                              // 25: pontoon.admin.v1.TagVerdict.FindingsEntry
+	(*v1.VerdictPolicy)(nil),         // 26: pontoon.meta.v1.VerdictPolicy
+	(*Act)(nil),                      // 27: pontoon.admin.v1.Act
+	(*timestamppb.Timestamp)(nil),    // 28: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),      // 29: google.protobuf.Duration
 }
 var file_pontoon_admin_v1_verdict_proto_depIdxs = []int32{
-	24, // 0: pontoon.admin.v1.GetVerdictPolicyResponse.policy:type_name -> pontoon.meta.v1.VerdictPolicy
-	24, // 1: pontoon.admin.v1.SetVerdictPolicyRequest.policy:type_name -> pontoon.meta.v1.VerdictPolicy
-	7,  // 2: pontoon.admin.v1.SetVerdictPolicyResponse.examples:type_name -> pontoon.admin.v1.TagVerdict
-	4,  // 3: pontoon.admin.v1.SetVerdictPolicyResponse.rule_warnings:type_name -> pontoon.admin.v1.RuleWarning
-	7,  // 4: pontoon.admin.v1.ListVerdictsResponse.tags:type_name -> pontoon.admin.v1.TagVerdict
-	23, // 5: pontoon.admin.v1.TagVerdict.findings:type_name -> pontoon.admin.v1.TagVerdict.FindingsEntry
-	8,  // 6: pontoon.admin.v1.TagVerdict.rulings:type_name -> pontoon.admin.v1.Ruling
-	7,  // 7: pontoon.admin.v1.ExplainVerdictResponse.image:type_name -> pontoon.admin.v1.TagVerdict
-	11, // 8: pontoon.admin.v1.ExplainVerdictResponse.signatures:type_name -> pontoon.admin.v1.ImageSignature
-	25, // 9: pontoon.admin.v1.ExplainVerdictResponse.examined:type_name -> pontoon.admin.v1.Act
-	12, // 10: pontoon.admin.v1.ExplainVerdictResponse.reports:type_name -> pontoon.admin.v1.ScanReport
-	14, // 11: pontoon.admin.v1.ExplainVerdictResponse.attachments:type_name -> pontoon.admin.v1.Attachment
-	26, // 12: pontoon.admin.v1.ImageSignature.until:type_name -> google.protobuf.Timestamp
-	26, // 13: pontoon.admin.v1.ScanReport.database_time:type_name -> google.protobuf.Timestamp
-	26, // 14: pontoon.admin.v1.ScanReport.scanned:type_name -> google.protobuf.Timestamp
-	27, // 15: pontoon.admin.v1.ScanReport.duration:type_name -> google.protobuf.Duration
-	13, // 16: pontoon.admin.v1.ScanReport.findings:type_name -> pontoon.admin.v1.Vulnerability
-	26, // 17: pontoon.admin.v1.Vulnerability.first_seen:type_name -> google.protobuf.Timestamp
-	26, // 18: pontoon.admin.v1.Exemption.until:type_name -> google.protobuf.Timestamp
-	25, // 19: pontoon.admin.v1.Exemption.set:type_name -> pontoon.admin.v1.Act
-	25, // 20: pontoon.admin.v1.Revocation.set:type_name -> pontoon.admin.v1.Act
-	15, // 21: pontoon.admin.v1.ListExceptionsResponse.exemptions:type_name -> pontoon.admin.v1.Exemption
-	16, // 22: pontoon.admin.v1.ListExceptionsResponse.revocations:type_name -> pontoon.admin.v1.Revocation
-	15, // 23: pontoon.admin.v1.SetExemptionRequest.exemption:type_name -> pontoon.admin.v1.Exemption
-	15, // 24: pontoon.admin.v1.SetExemptionResponse.exemption:type_name -> pontoon.admin.v1.Exemption
-	16, // 25: pontoon.admin.v1.SetRevocationRequest.revocation:type_name -> pontoon.admin.v1.Revocation
-	16, // 26: pontoon.admin.v1.SetRevocationResponse.revocation:type_name -> pontoon.admin.v1.Revocation
-	0,  // 27: pontoon.admin.v1.VerdictService.GetVerdictPolicy:input_type -> pontoon.admin.v1.GetVerdictPolicyRequest
-	2,  // 28: pontoon.admin.v1.VerdictService.SetVerdictPolicy:input_type -> pontoon.admin.v1.SetVerdictPolicyRequest
-	5,  // 29: pontoon.admin.v1.VerdictService.ListVerdicts:input_type -> pontoon.admin.v1.ListVerdictsRequest
-	9,  // 30: pontoon.admin.v1.VerdictService.ExplainVerdict:input_type -> pontoon.admin.v1.ExplainVerdictRequest
-	17, // 31: pontoon.admin.v1.VerdictService.ListExceptions:input_type -> pontoon.admin.v1.ListExceptionsRequest
-	19, // 32: pontoon.admin.v1.VerdictService.SetExemption:input_type -> pontoon.admin.v1.SetExemptionRequest
-	21, // 33: pontoon.admin.v1.VerdictService.SetRevocation:input_type -> pontoon.admin.v1.SetRevocationRequest
-	1,  // 34: pontoon.admin.v1.VerdictService.GetVerdictPolicy:output_type -> pontoon.admin.v1.GetVerdictPolicyResponse
-	3,  // 35: pontoon.admin.v1.VerdictService.SetVerdictPolicy:output_type -> pontoon.admin.v1.SetVerdictPolicyResponse
-	6,  // 36: pontoon.admin.v1.VerdictService.ListVerdicts:output_type -> pontoon.admin.v1.ListVerdictsResponse
-	10, // 37: pontoon.admin.v1.VerdictService.ExplainVerdict:output_type -> pontoon.admin.v1.ExplainVerdictResponse
-	18, // 38: pontoon.admin.v1.VerdictService.ListExceptions:output_type -> pontoon.admin.v1.ListExceptionsResponse
-	20, // 39: pontoon.admin.v1.VerdictService.SetExemption:output_type -> pontoon.admin.v1.SetExemptionResponse
-	22, // 40: pontoon.admin.v1.VerdictService.SetRevocation:output_type -> pontoon.admin.v1.SetRevocationResponse
-	34, // [34:41] is the sub-list for method output_type
-	27, // [27:34] is the sub-list for method input_type
-	27, // [27:27] is the sub-list for extension type_name
-	27, // [27:27] is the sub-list for extension extendee
-	0,  // [0:27] is the sub-list for field type_name
+	26, // 0: pontoon.admin.v1.GetVerdictPolicyResponse.policy:type_name -> pontoon.meta.v1.VerdictPolicy
+	26, // 1: pontoon.admin.v1.SetVerdictPolicyRequest.policy:type_name -> pontoon.meta.v1.VerdictPolicy
+	9,  // 2: pontoon.admin.v1.SetVerdictPolicyResponse.examples:type_name -> pontoon.admin.v1.TagVerdict
+	6,  // 3: pontoon.admin.v1.SetVerdictPolicyResponse.rule_warnings:type_name -> pontoon.admin.v1.RuleWarning
+	4,  // 4: pontoon.admin.v1.SetVerdictPolicyResponse.pulls:type_name -> pontoon.admin.v1.PullComparison
+	5,  // 5: pontoon.admin.v1.PullComparison.changes:type_name -> pontoon.admin.v1.PullChange
+	9,  // 6: pontoon.admin.v1.ListVerdictsResponse.tags:type_name -> pontoon.admin.v1.TagVerdict
+	9,  // 7: pontoon.admin.v1.ListVerdictsResponse.untagged:type_name -> pontoon.admin.v1.TagVerdict
+	25, // 8: pontoon.admin.v1.TagVerdict.findings:type_name -> pontoon.admin.v1.TagVerdict.FindingsEntry
+	10, // 9: pontoon.admin.v1.TagVerdict.rulings:type_name -> pontoon.admin.v1.Ruling
+	9,  // 10: pontoon.admin.v1.ExplainVerdictResponse.image:type_name -> pontoon.admin.v1.TagVerdict
+	13, // 11: pontoon.admin.v1.ExplainVerdictResponse.signatures:type_name -> pontoon.admin.v1.ImageSignature
+	27, // 12: pontoon.admin.v1.ExplainVerdictResponse.examined:type_name -> pontoon.admin.v1.Act
+	14, // 13: pontoon.admin.v1.ExplainVerdictResponse.reports:type_name -> pontoon.admin.v1.ScanReport
+	16, // 14: pontoon.admin.v1.ExplainVerdictResponse.attachments:type_name -> pontoon.admin.v1.Attachment
+	28, // 15: pontoon.admin.v1.ImageSignature.until:type_name -> google.protobuf.Timestamp
+	28, // 16: pontoon.admin.v1.ScanReport.database_time:type_name -> google.protobuf.Timestamp
+	28, // 17: pontoon.admin.v1.ScanReport.scanned:type_name -> google.protobuf.Timestamp
+	29, // 18: pontoon.admin.v1.ScanReport.duration:type_name -> google.protobuf.Duration
+	15, // 19: pontoon.admin.v1.ScanReport.findings:type_name -> pontoon.admin.v1.Vulnerability
+	28, // 20: pontoon.admin.v1.Vulnerability.first_seen:type_name -> google.protobuf.Timestamp
+	28, // 21: pontoon.admin.v1.Exemption.until:type_name -> google.protobuf.Timestamp
+	27, // 22: pontoon.admin.v1.Exemption.set:type_name -> pontoon.admin.v1.Act
+	27, // 23: pontoon.admin.v1.Revocation.set:type_name -> pontoon.admin.v1.Act
+	17, // 24: pontoon.admin.v1.ListExceptionsResponse.exemptions:type_name -> pontoon.admin.v1.Exemption
+	18, // 25: pontoon.admin.v1.ListExceptionsResponse.revocations:type_name -> pontoon.admin.v1.Revocation
+	17, // 26: pontoon.admin.v1.SetExemptionRequest.exemption:type_name -> pontoon.admin.v1.Exemption
+	17, // 27: pontoon.admin.v1.SetExemptionResponse.exemption:type_name -> pontoon.admin.v1.Exemption
+	4,  // 28: pontoon.admin.v1.SetExemptionResponse.pulls:type_name -> pontoon.admin.v1.PullComparison
+	18, // 29: pontoon.admin.v1.SetRevocationRequest.revocation:type_name -> pontoon.admin.v1.Revocation
+	18, // 30: pontoon.admin.v1.SetRevocationResponse.revocation:type_name -> pontoon.admin.v1.Revocation
+	0,  // 31: pontoon.admin.v1.VerdictService.GetVerdictPolicy:input_type -> pontoon.admin.v1.GetVerdictPolicyRequest
+	2,  // 32: pontoon.admin.v1.VerdictService.SetVerdictPolicy:input_type -> pontoon.admin.v1.SetVerdictPolicyRequest
+	7,  // 33: pontoon.admin.v1.VerdictService.ListVerdicts:input_type -> pontoon.admin.v1.ListVerdictsRequest
+	11, // 34: pontoon.admin.v1.VerdictService.ExplainVerdict:input_type -> pontoon.admin.v1.ExplainVerdictRequest
+	19, // 35: pontoon.admin.v1.VerdictService.ListExceptions:input_type -> pontoon.admin.v1.ListExceptionsRequest
+	21, // 36: pontoon.admin.v1.VerdictService.SetExemption:input_type -> pontoon.admin.v1.SetExemptionRequest
+	23, // 37: pontoon.admin.v1.VerdictService.SetRevocation:input_type -> pontoon.admin.v1.SetRevocationRequest
+	1,  // 38: pontoon.admin.v1.VerdictService.GetVerdictPolicy:output_type -> pontoon.admin.v1.GetVerdictPolicyResponse
+	3,  // 39: pontoon.admin.v1.VerdictService.SetVerdictPolicy:output_type -> pontoon.admin.v1.SetVerdictPolicyResponse
+	8,  // 40: pontoon.admin.v1.VerdictService.ListVerdicts:output_type -> pontoon.admin.v1.ListVerdictsResponse
+	12, // 41: pontoon.admin.v1.VerdictService.ExplainVerdict:output_type -> pontoon.admin.v1.ExplainVerdictResponse
+	20, // 42: pontoon.admin.v1.VerdictService.ListExceptions:output_type -> pontoon.admin.v1.ListExceptionsResponse
+	22, // 43: pontoon.admin.v1.VerdictService.SetExemption:output_type -> pontoon.admin.v1.SetExemptionResponse
+	24, // 44: pontoon.admin.v1.VerdictService.SetRevocation:output_type -> pontoon.admin.v1.SetRevocationResponse
+	38, // [38:45] is the sub-list for method output_type
+	31, // [31:38] is the sub-list for method input_type
+	31, // [31:31] is the sub-list for extension type_name
+	31, // [31:31] is the sub-list for extension extendee
+	0,  // [0:31] is the sub-list for field type_name
 }
 
 func init() { file_pontoon_admin_v1_verdict_proto_init() }
@@ -2121,7 +2402,7 @@ func file_pontoon_admin_v1_verdict_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pontoon_admin_v1_verdict_proto_rawDesc), len(file_pontoon_admin_v1_verdict_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   24,
+			NumMessages:   26,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
