@@ -20,10 +20,15 @@ type objectIndex struct {
 	// Both are keyed by project.
 	retention map[string]map[string]bool
 	policies  map[string]*metav1.VerdictPolicy
+	// exemptions holds the names of the exemptions with each pattern that was read.
+	exemptions map[string]map[string]bool
 }
 
 func newObjectIndex(r *rows, version uint32, rules *policy.Rules, verdicts *metav1.VerdictPolicy) objectIndex {
-	return objectIndex{r, version, rules, verdicts, map[string]map[string]bool{}, map[string]*metav1.VerdictPolicy{}}
+	return objectIndex{
+		r: r, version: version, rules: rules, verdicts: verdicts,
+		retention: map[string]map[string]bool{}, policies: map[string]*metav1.VerdictPolicy{}, exemptions: map[string]map[string]bool{},
+	}
 }
 
 func (t *change) objectIndex() objectIndex {
@@ -86,7 +91,7 @@ func (x objectIndex) exists(kind metav1.ObjectKind, name string) bool {
 	case metav1.ObjectKind_OBJECT_KIND_WEBHOOK:
 		return x.r.has(nameKey(nil, rangeWebhook, name))
 	case metav1.ObjectKind_OBJECT_KIND_EXEMPTION:
-		return x.version >= versionOfRevocations && x.r.namedExemption(name) != nil
+		return x.version >= versionOfRevocations && x.exemptionNames(strings.TrimSuffix(name, own) + policy.Everything)[own]
 	case metav1.ObjectKind_OBJECT_KIND_DESCRIPTION:
 		l := x.r.life(name)
 		return x.version >= versionOfRevocations && (x.r.description(l).GetText() != "" || x.r.readme(l) != "")
@@ -102,6 +107,18 @@ func (x objectIndex) retentionRules(project string) map[string]bool {
 		}
 	}
 	return x.retention[project]
+}
+
+func (x objectIndex) exemptionNames(pattern string) map[string]bool {
+	if x.exemptions[pattern] == nil {
+		x.exemptions[pattern] = map[string]bool{}
+		for _, e := range x.r.exemptions(pattern) {
+			if e.GetRepositories() == pattern {
+				x.exemptions[pattern][e.GetName()] = true
+			}
+		}
+	}
+	return x.exemptions[pattern]
 }
 
 func (x objectIndex) admissionPolicy(project string) *metav1.VerdictPolicy {

@@ -24,14 +24,12 @@ func (r Retention) Projects() ([]string, error) {
 }
 
 // NamedExemption returns the exemption with an object's name, or nil. It may have expired.
-func (v *View) NamedExemption(name string) *metav1.Exemption { return v.namedExemption(name) }
-
-func (r *rows) namedExemption(name string) *metav1.Exemption {
+func (v *View) NamedExemption(name string) *metav1.Exemption {
 	pattern := policy.Everything
 	if project, own, ok := strings.Cut(name, "/"); ok {
 		pattern, name = policy.ProjectPattern(project), own
 	}
-	for _, e := range r.exemptions(pattern) {
+	for _, e := range v.exemptions(pattern) {
 		if e.GetName() == name && e.GetRepositories() == pattern {
 			return e
 		}

@@ -2,6 +2,8 @@ package admin
 
 import (
 	"context"
+	"fmt"
+	"slices"
 
 	"connectrpc.com/connect"
 	"google.golang.org/protobuf/proto"
@@ -31,6 +33,19 @@ func (i interceptor) prepareRequest(ctx context.Context, request any) error {
 		}
 		return meta.CheckOptions(m, system.GetVersion())
 	})
+}
+
+// lostOptions returns a warning for each option of a stored entry that its replacement lacks, and that an older release does not
+// have. The CLI of such a release omits the option when it prints the entry, and cannot show its removal.
+func lostOptions(label string, stored, next proto.Message) (warnings []string) {
+	kept := compat.Options(next, compat.Baseline)
+	for _, option := range compat.Options(stored, compat.Baseline) {
+		if !slices.Contains(kept, option) {
+			warnings = append(warnings, fmt.Sprintf("%s loses the option %q: "+
+				"if you did not remove it, upgrade the client, because older releases omit it", label, option))
+		}
+	}
+	return warnings
 }
 
 // preparedStream passes each request of a stream to prepare.

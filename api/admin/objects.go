@@ -292,7 +292,9 @@ func (c *objectCall) attempt(ctx context.Context) (out *adminv1.ApplyObjectsResp
 	return out, false, nil
 }
 
-var obsoletePlanKinds = []metav1.Kind{metav1.Kind_KIND_CONFLICT, metav1.Kind_KIND_UNKNOWN, metav1.Kind_KIND_PRECONDITION}
+var obsoletePlanKinds = []metav1.Kind{
+	metav1.Kind_KIND_CONFLICT, metav1.Kind_KIND_UNKNOWN, metav1.Kind_KIND_PRECONDITION, metav1.Kind_KIND_FROZEN, metav1.Kind_KIND_TOO_LARGE,
+}
 
 // checkConfirmed rejects changes that the caller has not seen in a dry run.
 func (c *objectCall) checkConfirmed(p *objectPlan, digest string) error {

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/policy"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
@@ -15,7 +16,7 @@ import (
 // conflicts is built again without the affected changes, so the remaining changes are validated as a whole.
 
 // maxPlanRounds limits how often one attempt builds its plan. A round finds the conflicts of only one phase.
-const maxPlanRounds = 20
+const maxPlanRounds = 40
 
 // conflictError marks a *meta.Error as a conflict.
 type conflictError struct {
@@ -75,10 +76,15 @@ func (c *objectCall) plan(ctx context.Context, caller callerView) (*objectPlan, 
 }
 
 // maySkipProblems reports whether all problems are conflicts that the request allows to skip. A source that manages nothing yet
-// has no conflicts: its name is probably wrong, or the request lacks take_over.
+// skips no object of others: its name is probably wrong, or the request lacks take_over.
 func (p *objectPlan) maySkipProblems() (bool, error) {
 	if !p.req.GetSkipConflicts() || slices.ContainsFunc(p.problems, func(problem objectProblem) bool { return problem.conflict == nil }) {
 		return false, nil
+	}
+	if !slices.ContainsFunc(p.problems, func(problem objectProblem) bool {
+		return problem.reason == adminv1.ObjectProblemReason_OBJECT_PROBLEM_REASON_NOT_MANAGED
+	}) {
+		return true, nil
 	}
 	own := p.ownSources()
 	for kind := range p.kinds {
@@ -208,42 +214,78 @@ func firstOverlapping(project string, kinds []metav1.ObjectKind, skipped map[pro
 
 // rejectStep reports that the draft has rejected the step of the changes.
 func (p *objectPlan) rejectStep(changes []*objectChange, err error) {
-	c := changes[0]
-	if c.want == nil {
-		p.rejectOneOf(changes, err)
+	byHand := p.isCausedByState(changes[0], meta.KindOf(err))
+	if !byHand || !slices.Contains(retentionKinds, changes[0].kind) {
+		p.rejectOneOf(changes, conflictIf(byHand, err))
 		return
 	}
-	byHand := false
-	switch kind := meta.KindOf(err); {
-	case kind == metav1.Kind_KIND_DENIED && len(changes) == 1: // a member or immutable tags may name a missing robot
-		byHand = p.usesRemoved(c)
-	case kind == metav1.Kind_KIND_TOO_LARGE: // other objects may have used up the project's limit
-		byHand = (c.stored == nil || c.kind == metav1.ObjectKind_OBJECT_KIND_IMMUTABLE_TAGS) && p.hasUnlisted(c.kind, c.want)
-	case kind == metav1.Kind_KIND_CONFLICT && c.kind == metav1.ObjectKind_OBJECT_KIND_MIRROR: // a cache has its repositories
-		byHand = p.hasUnlisted(metav1.ObjectKind_OBJECT_KIND_CACHE, c.want)
-	case kind == metav1.Kind_KIND_CONFLICT && c.kind == metav1.ObjectKind_OBJECT_KIND_CACHE: // its prefix or namespace is in use
-		byHand = !p.repeatsNamespace(c)
+	for _, c := range changes { // they are one policy
+		p.reject(c, &conflictError{error: err})
 	}
-	p.rejectOneOf(changes, conflictIf(byHand, err))
 }
 
-// hasUnlisted reports whether the project of o keeps an object of a kind that the request does not list.
-func (p *objectPlan) hasUnlisted(kind metav1.ObjectKind, o *adminv1.Object) bool {
-	project := p.reader.scope(o).project
-	for name, stored := range p.reader.load(kind, project) {
-		ref := objectRef{kind, name}
-		if p.input[ref] == nil && p.deleted[ref] == nil && p.reader.scope(stored).project == project {
-			return true
+// isCausedByState reports whether the stored state, and not the request alone, has caused the rejection of a change. That is the
+// default, so that a new reason to reject a command does not let one project block the others.
+func (p *objectPlan) isCausedByState(c *objectChange, kind metav1.Kind) bool {
+	switch kind {
+	case metav1.Kind_KIND_UNSUPPORTED, metav1.Kind_KIND_UNAUTHENTICATED, metav1.Kind_KIND_INTERNAL:
+		return false
+	case metav1.Kind_KIND_DENIED, metav1.Kind_KIND_UNKNOWN: // a member or immutable tags may name a missing robot
+		return c.want == nil || p.usesRemoved(c)
+	case metav1.Kind_KIND_INVALID: // each rule is valid, so the policy is full or has the name
+		return slices.Contains(retentionKinds, c.kind) && p.sharesLimit(c)
+	case metav1.Kind_KIND_TOO_LARGE:
+		return c.kind != metav1.ObjectKind_OBJECT_KIND_DESCRIPTION && p.sharesLimit(c)
+	}
+	return !p.contradictsCache(c)
+}
+
+// sharesLimit reports whether objects that the request does not set may count toward the same limit as a change.
+func (p *objectPlan) sharesLimit(c *objectChange) bool {
+	project, kinds := p.reader.scope(c.object()).project, []metav1.ObjectKind{c.kind}
+	switch {
+	case c.kind == metav1.ObjectKind_OBJECT_KIND_EXEMPTION:
+		return p.hasOtherExemptions(project)
+	case c.kind == metav1.ObjectKind_OBJECT_KIND_CACHE, c.kind == metav1.ObjectKind_OBJECT_KIND_PROJECT && c.stored == nil:
+		project = "" // the registry has a limit too
+	case slices.Contains(projectRowKinds, c.kind):
+		kinds = projectRowKinds
+	}
+	for _, kind := range kinds {
+		for name, stored := range p.reader.load(kind, project) {
+			ref := objectRef{kind, name}
+			if !p.applies(ref) && p.deleted[ref] == nil && (project == "" || p.reader.scope(stored).project == project) {
+				return true
+			}
 		}
 	}
 	return false
 }
 
-// repeatsNamespace reports whether another cache of the request has one of a cache's namespaces.
-func (p *objectPlan) repeatsNamespace(c *objectChange) bool {
-	own := c.want.GetCache().GetNamespaces()
+// projectRowKinds share the size limit of a project.
+var projectRowKinds = []metav1.ObjectKind{
+	metav1.ObjectKind_OBJECT_KIND_PROJECT, metav1.ObjectKind_OBJECT_KIND_MEMBER,
+	metav1.ObjectKind_OBJECT_KIND_ROBOT, metav1.ObjectKind_OBJECT_KIND_IMMUTABLE_TAGS,
+}
+
+// lostProject reports whether the project of a change could not be created, or the caller is no longer its admin.
+func (p *objectPlan) lostProject(c *objectChange) bool {
+	project := firstComponent(c.name)
+	if p.view.rules().Project(project) != nil && projectScope(project).changeableBy(p.view.rights) {
+		return false
+	}
+	return p.skips(objectRef{metav1.ObjectKind_OBJECT_KIND_PROJECT, project}) || p.removedByOthers().lostCaller[project]
+}
+
+// contradictsCache reports whether another cache of the request has a namespace of a cache, or the repositories of a mirror.
+func (p *objectPlan) contradictsCache(c *objectChange) bool {
+	own, mirrored := c.want.GetCache().GetNamespaces(), c.want.GetMirror().GetRule().GetRepositories()
 	for _, other := range p.input {
-		if other != c && len(without(own, other.want.GetCache().GetNamespaces())) < len(own) {
+		if other == c || other.kind != metav1.ObjectKind_OBJECT_KIND_CACHE {
+			continue
+		}
+		coversMirror := mirrored != "" && policy.Covers([]string{other.name}, mirrored)
+		if coversMirror || len(without(own, other.want.GetCache().GetNamespaces())) < len(own) {
 			return true
 		}
 	}

@@ -98,6 +98,9 @@ func (p *objectPlan) planDeletion(c *objectChange) {
 		return
 	}
 	c.stored = p.reader.get(c.objectRef)
+	if c.stored == nil && c.kind == metav1.ObjectKind_OBJECT_KIND_EXEMPTION {
+		c.stored = p.validExemption(c.name)
+	}
 	if c.stored == nil {
 		return
 	}

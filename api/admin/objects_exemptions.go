@@ -3,6 +3,7 @@ package admin
 import (
 	"cmp"
 	"context"
+	"slices"
 	"strings"
 	"time"
 
@@ -18,25 +19,48 @@ import (
 func exemptionObjects() objectFeature {
 	const kind = metav1.ObjectKind_OBJECT_KIND_EXEMPTION
 	write := func(_ context.Context, p *objectPlan) error {
-		for _, c := range p.upserts(kind) {
-			was := p.before.NamedExemption(c.name)
-			if c.stored == nil && was.GetUntil() > time.Now().UnixNano() && !p.checkManaged(c, c.source) {
-				continue
-			}
-			p.runOne(c, exemptionCommand(c.name, c.want.GetExemption()))
-		}
+		p.runInBatches(filter(p.upserts(kind), func(c *objectChange) bool {
+			return c.stored != nil || p.validExemption(c.name) == nil || p.checkManaged(c, c.source)
+		}), exemptionCommand)
 		return nil
 	}
-	end := func(name string) *metav1.Command { return exemptionCommand(name, nil) }
+	end := func(_ context.Context, p *objectPlan) error {
+		p.runInBatches(p.deletions(kind), exemptionCommand)
+		return nil
+	}
 	return objectFeature{
 		kinds:  map[metav1.ObjectKind]objectKind{kind: exemptionKind{}},
-		stages: []objectStage{{orderSettings, write}, deleteEach(orderRelease, kind, end)},
+		stages: []objectStage{{orderSettings, write}, {orderRelease, end}},
 	}
 }
 
-// exemptionCommand ends the exemption if spec is nil.
-func exemptionCommand(name string, spec *adminv1.ExemptionSpec) *metav1.Command {
-	project, own := splitObjectName(name)
+// validExemption returns the unexpired exemption with a name, even if no source manages it, or nil.
+func (p *objectPlan) validExemption(name string) *adminv1.Object {
+	if e := p.before.NamedExemption(name); e.GetUntil() > time.Now().UnixNano() {
+		return exemptionObject(e)
+	}
+	return nil
+}
+
+// hasOtherExemptions reports whether a project has exemptions that the request does not list.
+func (p *objectPlan) hasOtherExemptions(project string) bool {
+	all, err := p.before.Exemptions(time.Now().UnixNano())
+	p.err = cmp.Or(p.err, err)
+	return slices.ContainsFunc(all, func(e *metav1.Exemption) bool {
+		return firstComponent(e.GetRepositories()) == project && p.input[refOf(exemptionObject(e))] == nil
+	})
+}
+
+func exemptionObject(e *metav1.Exemption) *adminv1.Object {
+	name := strings.TrimSuffix(e.GetRepositories(), policy.Everything) + e.GetName()
+	spec := &adminv1.ExemptionSpec{Id: e.GetId(), Reason: e.GetReason(), Until: timestamppb.New(time.Unix(0, e.GetUntil()))}
+	return &adminv1.Object{Name: name, Spec: &adminv1.Object_Exemption{Exemption: spec}}
+}
+
+// exemptionCommand sets an exemption, or ends it for a deletion.
+func exemptionCommand(c *objectChange) *metav1.Command {
+	spec := c.want.GetExemption()
+	project, own := splitObjectName(c.name)
 	row := &metav1.Exemption{
 		Name: own, Repositories: policyScope(project), Id: spec.GetId(), Reason: spec.GetReason(),
 		Until: spec.GetUntil().AsTime().UnixNano(),
@@ -64,10 +88,9 @@ func (exemptionKind) list(v *meta.View, first string) (out []*adminv1.Object, _ 
 	}
 	all, readErr := v.Exemptions(time.Now().UnixNano())
 	for _, e := range all {
-		name := strings.TrimSuffix(e.GetRepositories(), policy.Everything) + e.GetName()
-		if project, _ := splitObjectName(name); sources[name] != "" && e.GetRepositories() == policyScope(project) {
-			spec := &adminv1.ExemptionSpec{Id: e.GetId(), Reason: e.GetReason(), Until: timestamppb.New(time.Unix(0, e.GetUntil()))}
-			out = append(out, &adminv1.Object{Name: name, Spec: &adminv1.Object_Exemption{Exemption: spec}})
+		o := exemptionObject(e)
+		if project, _ := splitObjectName(o.GetName()); sources[o.GetName()] != "" && e.GetRepositories() == policyScope(project) {
+			out = append(out, o)
 		}
 	}
 	return out, cmp.Or(err, readErr)

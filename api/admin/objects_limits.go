@@ -13,11 +13,13 @@ import (
 // The rules of a project share a limit of patterns. Exceeding it is a conflict if the rules of the request alone are within it.
 
 // rejectFullProjects reports the access rules and tag protections for which other entries of next leave no room in a project.
-func (p *objectPlan) rejectFullProjects(next *metav1.Policy) {
-	if policy.CheckSize(next) == nil {
+func (p *objectPlan) rejectFullProjects(next *metav1.Policy, changes []*objectChange) {
+	err := policy.CheckSize(next)
+	if err == nil {
 		return
 	}
 	listed := selectEntries(next, func(ref objectRef, _ []string) bool { return p.applies(ref) })
+	listed.Groups = next.GetGroups()
 	if policy.CheckSize(listed) != nil {
 		return
 	}
@@ -32,6 +34,14 @@ func (p *objectPlan) rejectFullProjects(next *metav1.Policy) {
 				p.reject(c, &conflictError{error: invalid(metav1.Noun_NOUN_POLICY, "%v", results[key])})
 				break
 			}
+		}
+	}
+	if len(p.problems) > 0 {
+		return
+	}
+	for _, c := range changes { // the policy as a whole is full, so only the changes that need no room are made
+		if c.want != nil && (c.stored == nil || proto.Size(specOf(c.want).Interface()) > proto.Size(specOf(c.stored).Interface())) {
+			p.reject(c, &conflictError{error: asInvalid(err)})
 		}
 	}
 }
@@ -69,6 +79,11 @@ func (p *objectPlan) rejectFullPolicy(project string, next *metav1.VerdictPolicy
 	})
 	listed.Gates = filter(next.GetGates(), func(g *metav1.Gate) bool {
 		return p.applies(objectRef{metav1.ObjectKind_OBJECT_KIND_VULNERABILITY_RULE, project + "/" + g.GetName()})
+	})
+	listed.Signers = filter(next.GetSigners(), func(s *metav1.Signer) bool {
+		uses := func(r *metav1.Requirement) bool { return slices.Contains(r.GetSigners(), s.GetName()) }
+		return p.applies(objectRef{metav1.ObjectKind_OBJECT_KIND_SIGNER, project + "/" + s.GetName()}) ||
+			slices.ContainsFunc(listed.GetRequirements(), uses)
 	})
 	if meta.CheckProjectPolicy(project, listed) != nil {
 		return false

@@ -124,8 +124,8 @@ func mirrorCommands(p *objectPlan, c *objectChange) (commands []*metav1.Command,
 			},
 		}, nil
 	case row.GetRule().GetPull() != s.GetRule().GetPull():
-		return nil, invalidField(metav1.Noun_NOUN_MIRROR, "rule.pull",
-			"a replication rule cannot change between push and pull: give it another name, and prune or delete this one")
+		return nil, conflictIf(c.stored.GetSource() != c.source, invalidField(metav1.Noun_NOUN_MIRROR, "rule.pull",
+			"a replication rule cannot change between push and pull: give it another name, and prune or delete this one"))
 	case c.changes("rule", creatorField):
 		commands = append(commands, updateMirrorCommand(c, row))
 	}

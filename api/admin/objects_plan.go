@@ -402,6 +402,9 @@ func describeChanges(_ context.Context, p *objectPlan) error {
 		if c.want != nil {
 			c.shown.After = p.show(after, after.get(c.objectRef))
 		}
+		if c.stored != nil && c.want != nil && c.kind != metav1.ObjectKind_OBJECT_KIND_ROBOT { // a robot keeps omitted options
+			p.warn(lostOptions(c.String(), c.stored, c.want)...)
+		}
 		p.out.Changes = append(p.out.Changes, c.shown)
 	}
 	p.out.Plan, p.out.Warnings = hex.EncodeToString(whole.Sum(nil)[:16]), distinct(p.out.GetWarnings())

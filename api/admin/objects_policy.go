@@ -253,7 +253,7 @@ func (s projectService) writePolicy(_ context.Context, p *objectPlan) error {
 		Protections: protections.sorted(),
 		Robots:      robots.sorted(),
 	}
-	p.rejectFullProjects(command.GetPolicy())
+	p.rejectFullProjects(command.GetPolicy(), changes)
 	if len(p.problems) > 0 {
 		return nil
 	}

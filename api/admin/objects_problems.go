@@ -47,7 +47,8 @@ func (p *objectPlan) reject(c *objectChange, err error) {
 	if meta.KindOf(err) == metav1.Kind_KIND_DENIED {
 		reason = adminv1.ObjectProblemReason_OBJECT_PROBLEM_REASON_DENIED
 	}
-	p.report(c, reason, err)
+	needsProject := meta.KindOf(err) == metav1.Kind_KIND_DENIED || meta.KindOf(err) == metav1.Kind_KIND_UNKNOWN
+	p.report(c, reason, conflictIf(needsProject && p.lostProject(c), err))
 }
 
 func (p *objectPlan) report(c *objectChange, reason adminv1.ObjectProblemReason, err error) {

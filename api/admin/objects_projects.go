@@ -75,7 +75,8 @@ func (projectKind) uses(*meta.View, *adminv1.Object) []objectRef { return nil }
 func writeProjects(ctx context.Context, p *objectPlan) (err error) {
 	for _, c := range p.inputOf(func(kind metav1.ObjectKind) bool { return kind == metav1.ObjectKind_OBJECT_KIND_PROJECT }) {
 		scope := projectScope(c.name)
-		if project, _ := splitObjectName(p.req.GetSource()); scope.visibleTo(p.view.rights) || cmp.Or(project, c.name) != c.name {
+		project, _ := splitObjectName(p.req.GetSource())
+		if scope.visibleTo(p.view.rights) || cmp.Or(project, c.name) != c.name || p.skips(c.objectRef) {
 			p.compare(c)
 			continue
 		}
@@ -112,7 +113,7 @@ func writeProjects(ctx context.Context, p *objectPlan) (err error) {
 // step claims it, so that repeating an interrupted apply needs no take-over.
 func (p *objectPlan) completeSelfService(ctx context.Context, c *objectChange) {
 	if used, err := p.projects.history.hadRepositories(ctx, c.name); err != nil || used {
-		p.reject(c, cmp.Or(err, meta.ProjectNameError(c.name)))
+		p.reject(c, cmp.Or(err, conflictIf(used, meta.ProjectNameError(c.name))))
 	}
 	if member := p.input[objectRef{metav1.ObjectKind_OBJECT_KIND_MEMBER, c.name + "/" + p.view.id.Subject}]; member != nil {
 		created := len(p.steps) - 1
@@ -164,20 +165,21 @@ func memberCommand(c *objectChange) *metav1.Command {
 	}}
 }
 
-// runMembers changes many members of a project in each step, which stores the project only once. It keeps the order within a project.
-func (p *objectPlan) runMembers(changes []*objectChange) {
+// runInBatches makes many changes of a project in each step, because a step reads all its objects of the kind.
+// It keeps the order within a project.
+func (p *objectPlan) runInBatches(changes []*objectChange, command func(*objectChange) *metav1.Command) {
 	groups := groupByProject(changes)
 	for _, project := range slices.Sorted(maps.Keys(groups)) {
 		for chunk := range slices.Chunk(groups[project], p.objectsPerCommand) {
 			known, commands := len(p.problems), make([]*metav1.Command, len(chunk))
 			for i, c := range chunk {
-				commands[i] = memberCommand(c)
+				commands[i] = command(c)
 			}
 			if _, ok := p.run(chunk, commands...); ok {
 				continue
 			}
 			p.problems = p.problems[:known]
-			for i, c := range chunk { // finds the members that cause the problem
+			for i, c := range chunk { // finds the changes that cause the problem
 				p.runOne(c, commands[i])
 			}
 		}
@@ -187,7 +189,7 @@ func (p *objectPlan) runMembers(changes []*objectChange) {
 // writeMembers adds members and changes their roles, except the roles of admins. Those may include the caller, and come last.
 func (s projectService) writeMembers(_ context.Context, p *objectPlan) error {
 	changes := slices.DeleteFunc(p.upserts(metav1.ObjectKind_OBJECT_KIND_MEMBER), p.demotesAdmin)
-	p.runMembers(changes)
+	p.runInBatches(changes, memberCommand)
 	known, unknown := accounts{loginMethods: s.logins(), state: p.view.Access()}, map[string]bool{}
 	for _, c := range changes {
 		project, subject := splitObjectName(c.name)
@@ -312,7 +314,7 @@ func (s projectService) deleteFromProjects(_ context.Context, p *objectPlan) err
 			lastChange[project], remaining = c, append(remaining, c)
 		}
 	}
-	p.runMembers(remaining)
+	p.runInBatches(remaining, memberCommand)
 	known := accounts{loginMethods: s.logins(), state: p.view.Access()}
 	skipped := p.skippedInput()
 	for _, project := range slices.Sorted(maps.Keys(lastChange)) {

@@ -13,8 +13,8 @@ import (
 // log distinguishes a deleted object from a misspelled name, so the input counts as invalid once the event is trimmed.
 type removals struct {
 	objects map[objectRef]bool
-	// lostAdmin holds the projects in which an admin was removed or demoted.
-	lostAdmin map[string]bool
+	// lostAdmin holds the projects in which an admin was removed or demoted, and lostCaller those in which that was the caller.
+	lostAdmin, lostCaller map[string]bool
 	// roles holds the last role that the events gave to each PROJECT/SUBJECT.
 	roles map[string]string
 }
@@ -25,7 +25,9 @@ func (p *objectPlan) removedByOthers() *removals {
 	if p.removals != nil {
 		return p.removals
 	}
-	p.removals = &removals{objects: map[objectRef]bool{}, lostAdmin: map[string]bool{}, roles: map[string]string{}}
+	p.removals = &removals{
+		objects: map[objectRef]bool{}, lostAdmin: map[string]bool{}, lostCaller: map[string]bool{}, roles: map[string]string{},
+	}
 	var after meta.EventCursor
 	for more := p.req.GetSkipConflicts(); more && p.err == nil; {
 		events, hasMore, err := p.before.Events(after, maxPageSize)
@@ -46,6 +48,10 @@ func (p *objectPlan) noteRemovals(e meta.EventItem) {
 	switch e.GetAction() {
 	case metav1.Action_ACTION_REMOVE_ROBOT:
 		add(metav1.ObjectKind_OBJECT_KIND_ROBOT, strings.TrimPrefix(e.GetSubject(), policy.KindRobot))
+	case metav1.Action_ACTION_DELETE_PROJECT:
+		if policy.RoleHas(r.roles[project+"/"+p.before.id.Subject], policy.Administer) {
+			r.lostCaller[project] = true
+		}
 	case metav1.Action_ACTION_REMOVE_REMOTE:
 		add(metav1.ObjectKind_OBJECT_KIND_REMOTE, e.GetSubject())
 	case metav1.Action_ACTION_SET_VERDICT_POLICY: // the subject is "REVISION: CHANGE, CHANGE"
@@ -62,7 +68,11 @@ func (p *objectPlan) noteRemovals(e meta.EventItem) {
 		previous, known := r.roles[project+"/"+subject]
 		r.roles[project+"/"+subject] = role
 		mayHaveBeenAdmin := policy.RoleHas(previous, policy.Administer) || (!known && role == "")
-		if mayHaveBeenAdmin && !policy.RoleHas(role, policy.Administer) && p.isByOthers(e, project) {
+		demoted := mayHaveBeenAdmin && !policy.RoleHas(role, policy.Administer)
+		if demoted && subject == p.before.id.Subject {
+			r.lostCaller[project] = true
+		}
+		if demoted && p.isByOthers(e, project) {
 			r.lostAdmin[project] = true
 		}
 	}

@@ -179,8 +179,8 @@ func retentionPolicyOf(p *objectPlan, c *objectChange) (string, error) {
 	case !moves:
 		return project, nil
 	case c.stored != nil:
-		return "", invalidField(metav1.Noun_NOUN_RETENTION, "registry_file",
-			"a rule cannot move into or out of the registry-wide file: omit this field, or give the rule another name")
+		return "", conflictIf(c.stored.GetSource() != c.source, invalidField(metav1.Noun_NOUN_RETENTION, "registry_file",
+			"a rule cannot move into or out of the registry-wide file: omit this field, or give the rule another name"))
 	case !isRegistryAdmin:
 		return "", meta.Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_RETENTION, "%w",
 			field.Errorf("registry_file", "only a registry-wide admin can add a rule to the registry-wide file: omit this field"))

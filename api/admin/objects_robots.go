@@ -211,7 +211,7 @@ func changesRobotSettings(c *objectChange) bool {
 func (p *objectPlan) addImpliedRobots() {
 	for _, referrer := range p.inputOf(func(kind metav1.ObjectKind) bool { return slices.Contains(policyReferrers, kind) }) {
 		for _, ref := range p.kinds[referrer.kind].uses(p.view.View, referrer.want) {
-			if ref.kind != metav1.ObjectKind_OBJECT_KIND_ROBOT || p.input[ref] != nil {
+			if ref.kind != metav1.ObjectKind_OBJECT_KIND_ROBOT || p.input[ref] != nil || p.skips(ref) {
 				continue
 			}
 			c := &objectChange{objectRef: ref, index: referrer.index, source: referrer.source, want: p.reader.get(ref)}
@@ -320,7 +320,7 @@ func secretCommands(v *meta.View, c *objectChange) ([]*metav1.Command, error) {
 	case v.Access().SecretRetired(secretID(value)): // its robot may have been deleted since
 		return nil, secretConflict("secret", endedSecretMessage)
 	case strings.Contains(c.name, "/") && v.Access().IsProjectSecret(secretID(value)):
-		return nil, invalidField(metav1.Noun_NOUN_SECRET, "secret", "another robot has or had this secret: give each robot its own")
+		return nil, secretConflict("secret", "another robot has or had this secret: give each robot its own")
 	}
 	sum := sha256.Sum256([]byte(value))
 	secret := &metav1.Secret{Sha256: sum[:], Expires: secretExpiry(c.want.GetRobot())}

@@ -70,6 +70,15 @@ func (s verdictService) setPolicy(
 			}
 		}
 		out.Warnings, out.RuleWarnings, err = policyWarnings(v.View, p)
+		if err != nil || originOf(ctx).fromConsole {
+			return err
+		}
+		stored, err := verdictPolicyOf(v.View, project)
+		for _, g := range p.GetGates() {
+			if was, found := findByName(stored.GetGates(), g.GetName()); found {
+				out.Warnings = append(out.Warnings, lostOptions("vulnerability policy "+g.GetName(), was, g)...)
+			}
+		}
 		return err
 	})
 	switch {

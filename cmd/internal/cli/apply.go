@@ -12,6 +12,7 @@ import (
 	"connectrpc.com/connect"
 	"github.com/spf13/cobra"
 	"golang.org/x/term"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/pontoon-registry/pontoon/cmd/config"
 	"github.com/pontoon-registry/pontoon/cmd/internal/objectfile"
@@ -101,7 +102,7 @@ func (a *app) apply(cmd *cobra.Command, flags *applyFlags) error {
 	if !req.GetRelease() {
 		set = objectfile.Load(flags.paths, flags.load)
 	}
-	req.Objects, req.ImplyRobots = set.Objects, set.ImplyRobots
+	req.Objects, req.Deletions, req.ImplyRobots = set.Objects, set.Deletions, set.ImplyRobots
 	req.Review = flags.Dry || flags.check
 	if len(set.Problems) > 0 {
 		return a.reportInvalidInput(ctx, set, req)
@@ -111,8 +112,9 @@ func (a *app) apply(cmd *cobra.Command, flags *applyFlags) error {
 			req.GetSource())
 	}
 	if req.GetPrune() && len(set.Empty) > 0 {
-		return usageErrorf(cmd, "%s is empty or missing, so --prune would delete the objects that it should contain: "+
-			"nothing was changed. If it is not needed, remove it", set.Empty[0])
+		if err := a.checkNothingPruned(cmd, set, req); err != nil {
+			return err
+		}
 	}
 	verb.Warn(cmd.ErrOrStderr(), set.Warnings)
 	req.DryRun = flags.Dry || flags.check || !flags.Yes
@@ -135,6 +137,21 @@ func (a *app) apply(cmd *cobra.Command, flags *applyFlags) error {
 		return &exitError{code: exitDrift}
 	}
 	return nil
+}
+
+// checkNothingPruned rejects a plan that prunes objects, which the empty input may have had. Otherwise it limits req to that plan.
+func (a *app) checkNothingPruned(cmd *cobra.Command, set *objectfile.Set, req *adminv1.ApplyObjectsRequest) error {
+	req.DryRun = true
+	res, err := a.applyObjects(cmd.Context(), set, req)
+	for _, c := range res.GetChanges() {
+		hasExpired := slices.ContainsFunc(set.Deletions, func(ref *adminv1.ObjectRef) bool { return proto.Equal(ref, c.GetObject()) })
+		if c.GetAction() == adminv1.ObjectAction_OBJECT_ACTION_DELETE && !hasExpired {
+			return usageErrorf(cmd, "%s is empty or missing, so --prune would delete the objects that it should contain: "+
+				"nothing was changed. If it is not needed, remove it", set.Empty[0])
+		}
+	}
+	req.Plan = res.GetPlan()
+	return err
 }
 
 // hasDrift reports whether the registry differs from the files, including by access that pruning cannot end.

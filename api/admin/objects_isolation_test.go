@@ -1,0 +1,84 @@
+package admin
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+)
+
+func exemptionTerms() string {
+	return "'id':'CVE-1','reason':'unused','until':'" + time.Now().AddDate(0, 1, 0).UTC().Format(time.RFC3339) + "'"
+}
+
+// numbered returns n copies of a text, in which # is replaced by their number.
+func numbered(n int, text string) string {
+	var all []string
+	for i := range n {
+		all = append(all, strings.ReplaceAll(text, "#", fmt.Sprint(i)))
+	}
+	return strings.Join(all, ",")
+}
+
+func TestOneProjectDoesNotBlockAnother(t *testing.T) {
+	const (
+		freeze      = "{'repositories':'pay/**','reason':'r','ttl':'60s'}"
+		description = "{'name':'pay/api','description':{'description':'old'}}"
+		signer      = "{'name':'pay/k#','signer':{'key':{'pem':'x'}}}"
+	)
+	exemption, web := "{'name':'pay/e#','exemption':{"+exemptionTerms()+"}}", projectObject("web")
+	rule := func(name string, users int) string {
+		who := numbered(users, "'user:#"+strings.Repeat("x", 100)+"'")
+		return "{'name':'pay/" + name + "','accessRule':{'who':[" + who + "],'role':'viewer','repositories':['pay/**']}}"
+	}
+	another := func(object string) string { return strings.Replace(object, "#", "new", 1) }
+	for name, c := range map[string]struct{ before, method, byHand, after string }{
+		"frozen and changed": {description, "SetFreeze", freeze, strings.Replace(description, "old", "new", 1)},
+		"frozen and pruned":  {description, "SetFreeze", freeze, web},
+		"all signers":        {web, "ApplyObjects", objectsOf("", numbered(64, signer)), another(signer)},
+		"all exemptions":     {web, "ApplyObjects", objectsOf("", numbered(500, exemption)), another(exemption)},
+		"all access rules":   {web, "ApplyObjects", objectsOf("", numbered(92, rule("r#", 100))), numbered(5, rule("n#", 100))},
+		"secret in use": {
+			web, "ApplyObjects", objectsOf("", robotObject("pay/own", robotSecret(1))), robotObject("pay/ci", robotSecret(1)),
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			f := newAccessFixture(t)
+			f.want("root", "ApplyObjects", objectsOf("", c.before, ruleObject("departed", "user:clerk", "hidden/**")), "'changes'")
+			f.want("lead", c.method, c.byHand)
+			f.want("root", "ApplyObjects", objectsOf(skipping, c.after), "'skippedCode'")
+			f.wantAccess("user:clerk", "pull", "hidden/app", notAllowed)
+		})
+	}
+}
+
+func TestALostProjectDoesNotBlockAnother(t *testing.T) {
+	f := newAccessFixture(t)
+	f.want("root", "ApplyObjects", objectsOf("", projectObject("web"), memberObject("web/user:dev", "admin")))
+	f.want("dev", "SetProjectMember", member("web", "user:lead", "admin"))
+	f.want("dev", "RemoveProjectMember", member("web", "user:lead", ""))
+	res, err := f.objectClient(f.ledger).apply("lead",
+		objectsOf(skipping, robotObject("web/ci", ""), projectObject("hidden"), robotObject("hidden/ci", ""), robotObject("pay/ci", "")))
+	if err != nil || len(res.GetChanges()) != 1 || len(res.GetSkipped().GetProblems()) != 3 {
+		t.Errorf("got %v, %v", res, err)
+	}
+}
+
+func TestTheCostOfExemptionsIsNotCubic(t *testing.T) {
+	f := newAccessFixture(t)
+	allocations := func(n int) float64 {
+		body := objectsOf(dry+",", numbered(n, "{'name':'pay/e#','exemption':{"+exemptionTerms()+"}}"))
+		return testing.AllocsPerRun(1, func() { f.want("root", "ApplyObjects", body, "'changes'") })
+	}
+	if few, many := allocations(25), allocations(100); many > 16*few {
+		t.Errorf("25 exemptions need %.0f allocations, and 100 need %.0f", few, many)
+	}
+}
+
+func TestAnOptionThatAnOldClientOmitsIsNamed(t *testing.T) {
+	const gate = "'repositories':['**'],'severity':'SEVERITY_HIGH','refusePulls':true"
+	f := newAccessFixture(t)
+	f.want("root", "ApplyObjects", objectsOf("", "{'name':'g','vulnerabilityRule':{'allowPushes':true,"+gate+"}}"), "!loses")
+	f.want("root", "ApplyObjects", objectsOf(dry+",", "{'name':'g','vulnerabilityRule':{"+gate+"}}"), "loses the option")
+	f.want("root", "SetVerdictPolicy", "{'revision':1,'preview':true,'policy':{'gates':[{'name':'g',"+gate+"}]}}", "allow_pushes")
+}
