@@ -1,8 +1,10 @@
 package meta
 
 import (
+	"slices"
 	"strings"
 
+	"github.com/pontoon-registry/pontoon/meta/policy"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
@@ -137,6 +139,7 @@ func (t *txn) deleteUntagged(c *metav1.DeleteUntagged) (*metav1.Result, error) {
 	if !run.GetRunning().GetUntagged() {
 		return nil, conflict(metav1.Noun_NOUN_CYCLE, "cycle %d: leaves untagged manifests alone", c.GetCycle())
 	}
+	windows := t.formerWindows(repository)
 	var n, work int64
 	defer func() { cycle.countInCycle(run, &metav1.CycleCount{UntaggedManifests: n}) }()
 	for i, d := range digests {
@@ -147,6 +150,7 @@ func (t *txn) deleteUntagged(c *metav1.DeleteUntagged) (*metav1.Result, error) {
 		if _, deletable := t.collectible(repository, d, row, t.clock, t.system); !deletable {
 			continue
 		}
+		t.trash().claimCollected(repository, d, row, windows)
 		t.dropManifest(repository, d, row, true)
 		t.event(&metav1.Event{Action: metav1.Action_ACTION_DELETE_MANIFEST, Repository: repository, Before: d.Bytes()})
 		if Window(t.system, repository, "") > 0 {
@@ -161,6 +165,38 @@ func (t *txn) deleteUntagged(c *metav1.DeleteUntagged) (*metav1.Result, error) {
 	return countResult(n, false), nil
 }
 
+// formerWindows returns, by digest, the longest trash window of the tags that a manifest has had. It is empty if all tags of the
+// repository have the same window.
+func (t *txn) formerWindows(repository string) map[Digest]int64 {
+	selectsTags := func(w *metav1.Window) bool {
+		return w.GetTags() != "" && policy.Covers([]string{w.GetRepositories()}, repository)
+	}
+	if !slices.ContainsFunc(t.settings().GetTrash().GetWindows(), selectsTags) {
+		return nil
+	}
+	windows := map[Digest]int64{}
+	former, _ := t.formerTags(t.life(repository)) // an omitted manifest gets the longest window
+	for d, tags := range former {
+		for _, tag := range tags {
+			windows[d] = max(windows[d], Window(t.system, repository, tag))
+		}
+	}
+	return windows
+}
+
+// claimCollected adds the history entry that keeps a collected image in the trash. holdIfClaimed adds that of a referrer.
+func (t trash) claimCollected(repository string, d Digest, row *metav1.Manifest, windows map[Digest]int64) {
+	if t.tx.system.GetVersion() < versionOfScaling || len(row.GetSubject()) > 0 {
+		return
+	}
+	keep, hadTags := windows[d]
+	if !hadTags {
+		keep = Window(t.tx.system, repository, "")
+	}
+	value := t.tx.valueOf(repository, &metav1.Tag{Digest: d.Bytes(), Pushed: row.GetPushed()})
+	t.addEntryFor(t.tx.life(repository), "", value, metav1.Ending_ENDING_COLLECTED, keep)
+}
+
 // UntaggedCursor is the position of a search for untagged manifests. The zero value starts at the beginning.
 type UntaggedCursor struct {
 	Repository string
@@ -173,7 +209,7 @@ type UntaggedManifest struct {
 	Digest     Digest
 	*metav1.Manifest
 	Why WhyUntagged
-	// Held is true if the manifest would move to the trash, which keeps its layers.
+	// Held is true if the manifest may move to the trash, which keeps its layers.
 	Held bool
 }
 
@@ -233,7 +269,8 @@ func (s *manifestMarker) check(key string) (out UntaggedManifest, deletable bool
 	}
 	if deletable {
 		held := Window(v.system, out.Repository, "") > 0
-		out.Held = (held && out.Why.Subject != "") || v.hasPrefix(v.life(out.Repository).key(rangeClaim, out.Digest))
+		getsEntry := out.Why.Subject != "" || v.system.GetVersion() >= versionOfScaling
+		out.Held = (held && getsEntry) || v.hasPrefix(v.life(out.Repository).key(rangeClaim, out.Digest))
 		out.Why.Signed = held && len(v.fallbackTags(v.rules, out.Repository, out.Digest)) > 0
 	}
 	return out, deletable

@@ -316,6 +316,11 @@ func (t *txn) deleteManifest(c *metav1.DeleteManifest) (*metav1.Result, error) {
 	if err := t.checkSeen(repository, "", d, c.GetSeen()); err != nil {
 		return nil, err
 	}
+	if c.GetWhole() {
+		if err := t.guard(repository).checkFormerTags(t.exclusivePlatforms(repository, d)...); err != nil {
+			return nil, err
+		}
+	}
 	tags := t.tagsOf(repository, d, -1)
 	if len(tags) == 0 {
 		t.deletedUntagged = d

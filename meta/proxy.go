@@ -120,6 +120,9 @@ func (t *change) checkProxyOrPush(c *metav1.Command, repository string) error {
 		if t.fetching() && (!isCached(t.repository(repository)) || t.repository(repository).GetManifests() > 0) {
 			return conflict(metav1.Noun_NOUN_PROXY, "repository %s: was not emptied by cache eviction", clip(repository))
 		}
+		if t.fetching() && t.system.GetVersion() >= versionOfScaling && t.wasCached(t.life(repository)) {
+			return conflict(metav1.Noun_NOUN_PROXY, "repository %s: has images in the trash", clip(repository))
+		}
 		return nil
 	}
 	if repository == "" || t.system.GetVersion() < versionOfRemotes {
@@ -133,7 +136,7 @@ func (t *change) checkProxyOrPush(c *metav1.Command, repository string) error {
 	switch {
 	case t.fetching() && p == nil:
 		return conflict(metav1.Noun_NOUN_PROXY, "repository %s: is not a pull-through cache", clip(repository))
-	case t.fetching(), isCached(row) && t.continuesRestore(c, row):
+	case t.fetching(), isCached(row) && t.continuesRestore(c, row), t.undoesCacheDeletion(c, repository):
 		return nil
 	case p != nil:
 		return Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_PROXY,

@@ -109,8 +109,11 @@ func Confirmed(row *metav1.Tag) int64 {
 }
 
 // BlocksRestore reports whether a former value of a tag cannot be restored, because it would mix fetched and pushed
-// content (META-16).
+// content (META-16), or undo a change of a cache's upstream.
 func (p Proxies) BlocksRestore(value Value) bool {
+	if p.v.restoresToCache(p.v.system, value.Life) {
+		return value.Tag != "" && !p.v.isLastCached(value.Life, value.Tag, Digest(value.GetDigest()))
+	}
 	if row := p.v.repository(value.Repository); row != nil {
 		return isCached(row) || p.v.held(value.Life, Digest(value.GetDigest())).GetFetched()
 	}

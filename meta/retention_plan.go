@@ -102,7 +102,11 @@ func (r Retention) Judge(repository string, pause func() error) (Judgement, erro
 	}
 	retention.Judge(j.Rules, tags, r.v.ClusterTime(), func() { s.step() })
 	pinned, frozen := s.pinned(), r.v.Frozen(repository)
+	minAge := r.v.Proxies().ages(&Proxied{Proxy: r.v.proxyOf(repository), Repository: repository})
 	for i := 0; i < len(tags) && s.step(); i++ {
+		if tags[i].Remove && minAge.standsIn(Digest(tags[i].Image)) {
+			tags[i].Verdict = retention.Verdict{Reason: "served until a newer image reaches the cache's minimum age"}
+		}
 		if tags[i].Remove {
 			j.Frozen = frozen
 		}

@@ -382,11 +382,37 @@ func (w *trashSim) droppedManifests(c *metav1.Command, was, is repoState) {
 		case (whole || c.GetExpireTags() != nil) && !tagged(was) && slices.ContainsFunc(w.values, func(v endedValue) bool {
 			return v.inLife == p.inLife && SubjectOfTag(v.tag) != ""
 		}): // a former signature stays in the trash for as long as this deletion can be undone
+		case p.collected && artifactOf(name).subject == "" && w.trashesCollected():
+			keep := w.formerWindow(p.inLife)
+			p.until, p.released = w.now+keep, keep == 0
 		case artifactOf(name).subject == "" && (c.GetDeleteManifest() == nil || tagged(was) || !aimed):
 			continue
 		}
 		w.values = append(w.values, p)
 	}
+}
+
+func (w *trashSim) trashesCollected() bool {
+	v := w.state.View()
+	defer v.Close()
+	return v.system.GetVersion() >= versionOfScaling
+}
+
+// formerWindow returns the longest window of the tags in a manifest's history, or that of the repository if there are none.
+func (w *trashSim) formerWindow(m inLife) int64 {
+	v := w.state.View()
+	defer v.Close()
+	var windows []int64
+	history, _, _ := v.History().Values(m.Life, "", nil, maxWalk)
+	for _, value := range history {
+		if value.Tag != "" && Digest(value.GetDigest()) == digestOfName(m.name) {
+			windows = append(windows, windowOf(m.Repository, value.Tag))
+		}
+	}
+	if len(windows) == 0 {
+		return windowOf(m.Repository, "")
+	}
+	return slices.Max(windows)
 }
 
 func (w *trashSim) newEndedValue(c *metav1.Command, was repoState, tag, name string) endedValue {

@@ -75,7 +75,8 @@ func (g Guard) DropTag(tag string) error {
 
 // DropManifest checks deleting a manifest, against its own tags and those of its enclosing indexes and its subject.
 func (g Guard) DropManifest(d Digest) error {
-	return cmp.Or(g.check(policy.Drop, "", []Digest{d}, "it needs manifest "+d.String()), g.pins().checkImage(true, d))
+	return cmp.Or(g.check(policy.Drop, "", []Digest{d}, "it needs manifest "+d.String()),
+		g.checkFormerTags(d), g.pins().checkImage(true, d))
 }
 
 // changeMediaType checks serving a manifest under another media type, which makes it a different image.
@@ -86,7 +87,8 @@ func (g Guard) changeMediaType(d Digest) error {
 // dropBlob checks deleting a blob, against the tags of all manifests that reference it.
 func (g Guard) dropBlob(d Digest) error {
 	users := g.digests(blobRepositoryKey(nil, rangeReference, d, g.repository))
-	return cmp.Or(g.check(policy.Drop, "", users, "it needs blob "+d.String()), g.pins().checkImage(true, users...))
+	return cmp.Or(g.check(policy.Drop, "", users, "it needs blob "+d.String()),
+		g.checkFormerTags(users...), g.pins().checkImage(true, users...))
 }
 
 // DropRepository checks deleting all tags. That is too slow for Apply, so the caller passes the index of this View in

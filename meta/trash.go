@@ -31,6 +31,16 @@ func (r *rows) claimants(l Life, d Digest, fn func(Value) bool) {
 	r.scan(append(prefix, rangeHistory), nil, func(k, _ []byte) bool { return fn(r.formerValue(k[len(prefix):])) })
 }
 
+// heldParents returns the indexes in the trash that contain a manifest, at most maxWalk.
+func (r *rows) heldParents(l Life, d Digest) (parents []Digest) {
+	prefix := append(l.key(rangeClaim, d), l.key(rangeHeld, "")...)
+	r.scan(prefix, nil, func(k, _ []byte) bool {
+		parents = append(parents, Digest(k[len(prefix):]))
+		return len(parents) < maxWalk
+	})
+	return parents
+}
+
 // holdIfClaimed moves a manifest that is about to be deleted into the trash, if anything claims it.
 func (t trash) holdIfClaimed(repository string, d Digest, row *metav1.Manifest) {
 	if !t.tx.hasHistory() {

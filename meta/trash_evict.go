@@ -11,7 +11,7 @@ import (
 // rangeMoved. An entry whose image would stay in the trash anyway leaves the queue and keeps its claim. It is queued
 // again when that changes.
 //
-// The signatures and SBOMs that garbage collection deleted after such an image are queued behind it. No user deleted
+// The images that garbage collection deleted are queued too, and their signatures and SBOMs behind them. No user deleted
 // them, so they must not fill the trash until pushes are rejected.
 
 // maxClaimsChecked limits the claims that evictable reads, because a tag may alternate between two images all day.
@@ -28,8 +28,8 @@ func isQueueable(v *metav1.FormerValue) bool {
 	return endedByMove(v) || v.GetEnding() == metav1.Ending_ENDING_COLLECTED
 }
 
-// evictable reports whether a manifest is in the trash only as a former value of moved tags, or as an attachment of an
-// image that is neither live nor in the trash.
+// evictable reports whether a manifest is in the trash only as a former value of moved tags, as a collected image, or as an
+// attachment of an image that is neither live nor in the trash.
 func (t trash) evictable(l Life, d Digest) bool {
 	held := t.tx.held(l, d)
 	if held == nil || t.tx.hasPrefix(append(l.key(rangeClaim, d), rangeHeld)) {

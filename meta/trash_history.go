@@ -222,6 +222,19 @@ func (r *rows) lastValues(l Life, tag string) (values []Value) {
 	return values
 }
 
+// formerTags returns the tags that each manifest has had. It reads at most maxWalk entries, and reports whether those were all.
+func (r *rows) formerTags(l Life) (tags map[Digest][]string, complete bool) {
+	tags, read := map[Digest][]string{}, 0
+	r.scan(l.key(rangeHistory, ""), nil, func(k, value []byte) bool {
+		if v := valueAt(k); v.Tag != "" && r.decode(k, value, v.FormerValue) {
+			tags[Digest(v.GetDigest())] = append(tags[Digest(v.GetDigest())], v.Tag)
+		}
+		read++
+		return read < maxWalk
+	})
+	return tags, read < maxWalk
+}
+
 // valueAt returns a Value with the fields that the key of a history entry encodes.
 func valueAt(key []byte) Value {
 	l, rest := cutLife(key[1:])

@@ -2,6 +2,7 @@ package meta
 
 import (
 	"cmp"
+	"slices"
 
 	"github.com/pontoon-registry/pontoon/meta/policy"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
@@ -59,7 +60,7 @@ func (t *txn) restoreRepository(c *metav1.RestoreRepository) (*metav1.Result, er
 	return nil, nil
 }
 
-// wasCached reports whether a pull-through cache had filled a deleted repository. One manifest decides for all (META-16).
+// wasCached reports whether a pull-through cache had fetched the trash of a repository. One manifest decides for all (META-16).
 func (r *rows) wasCached(l Life) bool {
 	var held metav1.HeldManifest
 	r.scan(l.key(rangeHeld, ""), nil, func(k, value []byte) bool {
@@ -67,6 +68,37 @@ func (r *rows) wasCached(l Life) bool {
 		return false
 	})
 	return held.GetFetched()
+}
+
+// undoesCacheDeletion reports whether a command only returns to a pull-through cache what a user or retention has deleted from it
+// (META-16). A restore cannot move a cached tag, or recreate one that the upstream has withdrawn.
+func (t *change) undoesCacheDeletion(c *metav1.Command, repository string) bool {
+	l := Life{repository, cmp.Or(c.GetRestoreRepository().GetLife(), c.GetRestoreContent().GetLife())}
+	differs := func(v *metav1.TagValue) bool { return !t.isLastCached(l, v.GetTag(), Digest(v.GetDigest())) }
+	return l.Created != 0 && t.restoresToCache(t.system, l) && !slices.ContainsFunc(c.GetRestoreContent().GetTags(), differs)
+}
+
+// restoresToCache reports whether a pull-through cache has filled both l and the repository that has its name now, if there is one.
+func (r *rows) restoresToCache(system *metav1.System, l Life) bool {
+	row := r.repository(l.Repository)
+	if system.GetVersion() < versionOfScaling || (row != nil && !isCached(row)) {
+		return false
+	}
+	return r.life(l.Repository) == l || r.wasCached(l)
+}
+
+// isLastCached reports whether d is the last value that a cache has fetched for a tag, and the cache itself has not deleted the tag.
+func (r *rows) isLastCached(l Life, tag string, d Digest) bool {
+	if row := r.tag(l.Repository, tag); row != nil {
+		return Digest(row.GetDigest()) == d
+	}
+	prefix := addName(l.key(rangeHistory, ""), tag)
+	key := r.first(prefix, prefixEnd(prefix))
+	if key == nil {
+		return false
+	}
+	last := r.formerValue(key)
+	return Digest(last.GetDigest()) == d && last.GetEnded().GetActor() != Fetcher().GetName()
 }
 
 // restoreContent restores manifests and tags from the trash. It writes the same rows as a push, and the same permissions,

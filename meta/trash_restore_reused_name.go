@@ -24,7 +24,7 @@ func (t *txn) restoreDeleted(l Life, c *metav1.RestoreContent) error {
 	t.restoring, t.restoredFrom = true, l
 	t.restoreDescription(l)
 	return t.applyCopyStep(l.Repository, c.GetManifests(), c.GetTags(), func(d Digest) error {
-		if t.held(l, d).GetFetched() { // fetched and pushed content must not mix (META-16)
+		if t.held(l, d).GetFetched() && !isCached(t.repository(l.Repository)) { // fetched and pushed content must not mix (META-16)
 			return conflict(metav1.Noun_NOUN_PROXY, "repository %s: the deleted repository was a pull-through cache, "+
 				"and its images cannot be restored into a repository that takes pushes", l.Repository)
 		}

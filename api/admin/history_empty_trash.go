@@ -55,8 +55,7 @@ func (h historyService) emptyTrash(ctx context.Context, req *adminv1.EmptyTrashR
 	if project == meta.ProjectOf("") { // this project includes the names without a slash, which only ** matches
 		pattern = policy.Everything
 	}
-	var frozen error
-	var left []string
+	e := &emptying{tag: req.GetTag(), digest: d, seen: out.GetIndex(), justDeleted: justDeleted}
 	err = h.eachLife(ctx, pattern, func(life meta.Life) error {
 		if project != "" && meta.ProjectOf(life.Repository) != project {
 			return nil
@@ -71,21 +70,10 @@ func (h historyService) emptyTrash(ctx context.Context, req *adminv1.EmptyTrashR
 		}
 		var keys [][]byte
 		return h.eachValue(ctx, life, req.GetTag(), func(v callerView, value meta.Value) {
-			if !value.Claims() || value.GetEnded().GetIndex() > out.GetIndex() || (d != "" && d != meta.Digest(value.GetDigest())) {
-				return
+			if e.add(v, value) {
+				keys = append(keys, value.Key)
+				out.Values++
 			}
-			if justDeleted && v.History().NameReused(life) {
-				return
-			}
-			if rejection := v.Frozen(life.Repository); rejection != nil { // continue: pushes to other repositories may need the space
-				frozen = cmp.Or(frozen, rejection)
-				if len(left) <= maxNamesInMessage && !slices.Contains(left, life.Repository) {
-					left = append(left, life.Repository)
-				}
-				return
-			}
-			keys = append(keys, value.Key)
-			out.Values++
 		}, func() (err error) {
 			if c := (&metav1.EmptyTrash{Repository: life.Repository, Values: keys}); len(keys) > 0 && !req.GetPreview() {
 				_, err = propose(ctx, h.ledger, &metav1.Command{Kind: &metav1.Command_EmptyTrash{EmptyTrash: c}})
@@ -94,18 +82,77 @@ func (h historyService) emptyTrash(ctx context.Context, req *adminv1.EmptyTrashR
 			return err
 		})
 	})
-	switch {
+	switch err := cmp.Or(err, e.err); {
 	case err != nil || out.GetValues() == 0:
-		return out, cmp.Or(err, frozen)
-	case frozen != nil && !req.GetPreview():
-		return nil, fmt.Errorf("the trash of a frozen repository cannot be emptied: %w", frozen)
-	case frozen != nil:
-		if len(left) > maxNamesInMessage {
-			left[maxNamesInMessage] = "and more"
-		}
-		out.Erasure.Remains = "frozen repositories are left out: " + strings.Join(left, ", ")
+		return out, cmp.Or(err, e.frozen)
+	case e.frozen != nil && !req.GetPreview():
+		return nil, fmt.Errorf("the trash of a frozen repository cannot be emptied: %w", e.frozen)
 	}
+	out.Erasure.Remains = e.describeRemains()
 	return out, nil
+}
+
+// maxRemnants limits the remaining images that a response names.
+const maxRemnants = 50
+
+// emptying selects the values of one EmptyTrash call, and collects what the call does not erase.
+type emptying struct {
+	tag         string
+	digest      meta.Digest
+	seen        uint64
+	justDeleted bool
+	// frozen is the error of the first repository in frozenNames, and err the first error of a read.
+	frozen, err           error
+	frozenNames, remnants []string
+}
+
+// add reports whether the call removes a value.
+func (e *emptying) add(v callerView, value meta.Value) bool {
+	selects := func(other meta.Value) bool {
+		d := meta.Digest(other.GetDigest())
+		isEarlierRepository := e.justDeleted && v.History().NameReused(other.Life)
+		return other.Claims() && other.GetEnded().GetIndex() <= e.seen && !isEarlierRepository &&
+			cmp.Or(e.tag, other.Tag) == other.Tag && cmp.Or(e.digest, d) == d
+	}
+	if !selects(value) {
+		return false
+	}
+	if rejection := v.Frozen(value.Repository); rejection != nil { // continue: pushes to other repositories may need the space
+		e.frozen = cmp.Or(e.frozen, rejection)
+		if len(e.frozenNames) <= maxNamesInMessage && !slices.Contains(e.frozenNames, value.Repository) {
+			e.frozenNames = append(e.frozenNames, value.Repository)
+		}
+		return false
+	}
+	if len(e.remnants) <= maxRemnants {
+		found, err := v.remnants(value.Repository, meta.Digest(value.GetDigest()), selects)
+		e.remnants, e.err = distinct(append(e.remnants, found...)), cmp.Or(e.err, err)
+	}
+	return true
+}
+
+// describeRemains returns a line for the frozen repositories, and one for each image that is not erased.
+func (e *emptying) describeRemains() string {
+	lines := e.remnants
+	if len(lines) > maxRemnants {
+		lines = append(lines[:maxRemnants], "more images are not erased, and are not listed")
+	}
+	if len(e.frozenNames) > maxNamesInMessage {
+		e.frozenNames[maxNamesInMessage] = "and more"
+	}
+	if e.frozen != nil {
+		lines = slices.Insert(lines, 0, "frozen repositories are left out: "+strings.Join(e.frozenNames, ", "))
+	}
+	return strings.Join(lines, "\n")
+}
+
+// remnants describes what remains of an image once the values that satisfy emptied have left the trash.
+func (v callerView) remnants(repository string, d meta.Digest, emptied func(meta.Value) bool) ([]string, error) {
+	deleted, err := v.visibleDeleted(repository)
+	if err != nil {
+		return nil, err
+	}
+	return meta.Remnants{Guard: v.guard(repository), Deleted: deleted, Emptied: emptied}.Describe(d)
 }
 
 // erasure returns when content that is permanently deleted now will leave the blob store.
@@ -160,24 +207,27 @@ func (l Lifecycle) deletionTimes(
 	return nil, timestamppb.New(time.Now().Add(time.Duration(keep))), err
 }
 
-// explainRemains adds to erasure, which may be nil, the reason why the manifest is still stored.
-func (h historyService) explainRemains(ctx context.Context, repository, digest string, erasure *adminv1.Erasure) error {
-	if erasure == nil {
-		return nil
-	}
-	return viewAsCaller(ctx, h.ledger, repository, func(v callerView) error {
-		d, err := meta.ParseDigest(digest)
-		if err == nil {
-			erasure.Remains, err = v.History().Remains(repository, d)
-		}
-		if err != nil || erasure.GetRemains() != "" {
+// deleteImage proposes the deletion of a tag or manifest, unless preview is set. erasure is nil unless the deletion is permanent. It
+// gets the reason why the image is not erased.
+func (h historyService) deleteImage(ctx context.Context, c *metav1.Command, digest string, preview bool, erasure *adminv1.Erasure) error {
+	c.Envelope = envelope(ctx)
+	if !preview {
+		if _, err := h.ledger.Propose(ctx, c); err != nil {
 			return err
 		}
-		deleted, err := v.visibleDeleted(repository)
-		if slices.ContainsFunc(deleted, func(l meta.Life) bool { return v.History().Holding(l, d) }) {
-			erasure.Remains = fmt.Sprintf("the trash of a deleted repository with the same name holds it: run `pontoon trash empty %s@%s`",
-				repository, d)
+	}
+	d, err := meta.ParseDigest(digest)
+	if err != nil || erasure == nil {
+		return err
+	}
+	repository := cmp.Or(c.GetDeleteTag().GetRepository(), c.GetDeleteManifest().GetRepository())
+	return viewAsCaller(ctx, h.ledger, repository, func(v callerView) error {
+		if preview {
+			after, _ := v.Suppose(c) // after a rejection, the image remains
+			v.View = cmp.Or(after, v.View)
 		}
+		remnants, err := v.remnants(repository, d, func(meta.Value) bool { return false })
+		erasure.Remains = strings.Join(remnants, "\n")
 		return err
 	})
 }

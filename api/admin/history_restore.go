@@ -242,7 +242,8 @@ func (l *lifeRestore) repositoryCommand(done bool) *metav1.Command {
 
 // wants reports whether the request selects a value.
 func (l *lifeRestore) wants(v meta.Value) bool {
-	followed := v.GetEnding() == metav1.Ending_ENDING_RETENTION || v.GetEnding() == metav1.Ending_ENDING_COLLECTED
+	collectedWithImage := v.GetEnding() == metav1.Ending_ENDING_COLLECTED && (v.Tag != "" || v.GetRun() != 0)
+	followed := v.GetEnding() == metav1.Ending_ENDING_RETENTION || collectedWithImage
 	switch {
 	case l.attached != (v.Tag == "" || meta.SubjectOfTag(v.Tag) != ""), l.attached && followed && !l.hasTagOrDigest(),
 		l.digest != "" && l.digest != meta.Digest(v.GetDigest()):
@@ -255,10 +256,20 @@ func (l *lifeRestore) wants(v meta.Value) bool {
 	return l.at == meta.Point{} || (!l.at.Before(v.GetSince()) && l.at.Before(v.GetEnded()))
 }
 
+// omitsTag reports whether the restore of an image that was deleted without a tag leaves out a former tag, which would be rejected.
+func (l *lifeRestore) omitsTag(h meta.History, v meta.Value) bool {
+	if l.digest == "" || l.GetTag() != "" || v.Tag == "" || l.at != (meta.Point{}) {
+		return false
+	}
+	untagged, _, _ := h.Values(v.Life, "@"+l.digest.String(), nil, 1) // planning the value reports a read error
+	hasMoved := cmp.Or(h.Now(v), l.digest) != l.digest && !l.GetMove()
+	return len(untagged) > 0 && (hasMoved || !h.Restorable(v))
+}
+
 func (l *lifeRestore) addValue(ctx context.Context, v callerView, value meta.Value) {
 	d := meta.Digest(value.GetDigest())
 	name := cmp.Or(value.Tag, string(d))
-	if name == l.last || !l.wants(value) {
+	if name == l.last || !l.wants(value) || l.omitsTag(v.History(), value) {
 		return
 	}
 	now := v.History().Now(value)

@@ -145,19 +145,13 @@ func (r *repositoryService) RemoveTag(ctx context.Context, req *adminv1.RemoveTa
 		out.RemainingTags, err = otherTags(v.View, req.GetRepository(), req.GetTag(), meta.Digest(row.GetDigest()))
 		return err
 	})
-	if err != nil || req.GetPreview() {
+	if err != nil {
 		return out, err
 	}
-	_, err = r.ledger.Propose(ctx, &metav1.Command{
-		Envelope: envelope(ctx),
-		Kind: &metav1.Command_DeleteTag{DeleteTag: &metav1.DeleteTag{
-			Repository: req.GetRepository(), Tag: req.GetTag(), Condition: condition, ForEver: req.GetForEver(), Seen: req.GetSeen(),
-		}},
-	})
-	if err != nil {
-		return nil, err
-	}
-	return out, r.explainRemains(ctx, req.GetRepository(), out.GetTag().GetDigest(), out.GetErasure())
+	c := &metav1.Command{Kind: &metav1.Command_DeleteTag{DeleteTag: &metav1.DeleteTag{
+		Repository: req.GetRepository(), Tag: req.GetTag(), Condition: condition, ForEver: req.GetForEver(), Seen: req.GetSeen(),
+	}}}
+	return out, r.deleteImage(ctx, c, out.GetTag().GetDigest(), req.GetPreview(), out.GetErasure())
 }
 
 // otherTags returns the tags of a manifest except tag.
@@ -196,19 +190,13 @@ func (r *repositoryService) RemoveManifest(
 		}
 		return err
 	})
-	if err != nil || req.GetPreview() {
+	if err != nil {
 		return out, err
 	}
-	_, err = r.ledger.Propose(ctx, &metav1.Command{
-		Envelope: envelope(ctx),
-		Kind: &metav1.Command_DeleteManifest{DeleteManifest: &metav1.DeleteManifest{
-			Repository: req.GetRepository(), Digest: d.Bytes(), ForEver: req.GetForEver(), Whole: out.GetWhole(), Seen: req.GetSeen(),
-		}},
-	})
-	if err != nil {
-		return nil, err
-	}
-	return out, r.explainRemains(ctx, req.GetRepository(), req.GetDigest(), out.GetErasure())
+	c := &metav1.Command{Kind: &metav1.Command_DeleteManifest{DeleteManifest: &metav1.DeleteManifest{
+		Repository: req.GetRepository(), Digest: d.Bytes(), ForEver: req.GetForEver(), Whole: out.GetWhole(), Seen: req.GetSeen(),
+	}}}
+	return out, r.deleteImage(ctx, c, req.GetDigest(), req.GetPreview(), out.GetErasure())
 }
 
 // describeManifestDeletion fills in what is deleted with a manifest, what prevents its deletion, and what remains.

@@ -109,13 +109,15 @@ func (c *Console) doEmptying(v *visit) error {
 	}
 	res, err := invoke(v, c.api.History.EmptyTrash, &adminv1.EmptyTrashRequest{Repositories: pageScope.Pattern(), Seen: seen})
 	flash := notice{Tone: good, Key: "act.empty.done", Args: []string{strconv.FormatInt(res.GetValues(), 10)}}
-	switch frozen := preview.GetErasure().GetRemains(); {
+	switch frozen, _, _ := strings.Cut(preview.GetErasure().GetRemains(), "\n"); {
 	case frozen != "" && hasCode(err, connect.CodeFailedPrecondition): // the call empties the rest and then reports the frozen entries
 		flash = notice{Tone: warn, Key: "act.empty.partly", Args: []string{frozen}}
 	case err != nil:
 		return err
 	case res.GetValues() == 0:
 		flash = notice{Tone: info, Key: "act.empty.already"}
+	case res.GetErasure().GetRemains() != "":
+		flash.Tone, flash.Key = warn, "act.empty.remains"
 	}
 	return v.redirectWith(link("/ui/trash", "repositories", pageScope.Text()), flash)
 }

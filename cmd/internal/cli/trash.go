@@ -3,6 +3,7 @@ package cli
 import (
 	"cmp"
 	"io"
+	"strings"
 
 	"github.com/spf13/cobra"
 	"google.golang.org/protobuf/types/known/timestamppb"
@@ -47,7 +48,10 @@ func newTrashEmpty(a *app) *cobra.Command {
 	var c verb.Consent
 	req := &adminv1.EmptyTrashRequest{}
 	cmd := &cobra.Command{
-		Use: "empty PATTERN|" + formTag + "|" + formDigest, Short: "Permanently delete items from the trash",
+		Use: "empty PATTERN|" + formTag + "|" + formDigest, Short: "Remove items from the trash, and erase deleted images",
+		Long: "Remove items from the trash. An image that was deleted is erased with its last item.\n\n" +
+			"Overwriting or deleting a tag does not delete its image, which can still be pulled by digest. The command lists\n" +
+			"such images, each with the command that erases it.",
 		Example: "  pontoon trash empty team/app:latest --dry-run\n  pontoon trash empty --project team",
 		Args:    rangeArgs(0, 1), PreRunE: nonEmptyFlags("project"),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -83,7 +87,7 @@ func (a *app) emptyTrash(cmd *cobra.Command, c verb.Consent, req *adminv1.EmptyT
 			verb.Say(w, "%s %s of %s from the trash", action, verb.Count(res.GetValues(), "value"), target)
 			a.writeErasure(w, res.GetErasure())
 			if res.GetErasure().GetRemains() != "" {
-				verb.Warn(w, []string{res.GetErasure().GetRemains()})
+				verb.Warn(w, strings.Split(res.GetErasure().GetRemains(), "\n"))
 			}
 		}
 	}
@@ -98,8 +102,12 @@ func (a *app) emptyTrash(cmd *cobra.Command, c verb.Consent, req *adminv1.EmptyT
 }
 
 func (a *app) writeErasure(w io.Writer, e *adminv1.Erasure) {
-	verb.Say(w, "this is permanent: layers that nothing else uses stay readable by digest until %s, and are deleted from storage after %s",
-		a.formatTime(e.GetReadableUntil()), a.formatTime(e.GetNotBefore()))
+	outcome := "this is permanent"
+	if e.GetRemains() != "" {
+		outcome = "except for the images below"
+	}
+	verb.Say(w, "%s: layers that nothing else uses stay readable by digest until %s, and are deleted from storage after %s",
+		outcome, a.formatTime(e.GetReadableUntil()), a.formatTime(e.GetNotBefore()))
 	switch snapshots := verb.Count(e.GetSnapshots(), "backup"); {
 	case e.GetSnapshots() == 0:
 		verb.Say(w, "no backup references these layers")
@@ -129,7 +137,9 @@ func addPermanentFlag(cmd *cobra.Command, permanent *bool) {
 func (a *app) writeTrashOutcome(w io.Writer, r deletionResult, permanent bool, undo string) {
 	switch {
 	case r.GetErasure().GetRemains() != "":
-		verb.Say(w, "the image is not erased: %s", r.GetErasure().GetRemains())
+		for reason := range strings.SplitSeq(r.GetErasure().GetRemains(), "\n") {
+			verb.Say(w, "the image is not erased: %s", reason)
+		}
 	case r.GetErasure() != nil:
 		a.writeErasure(w, r.GetErasure())
 	case permanent:

@@ -44,7 +44,7 @@ func cachesFeature() Feature {
 		Intercept: interceptForCache,
 		Settle:    recordLimits,
 		CheckWrite: func(s *Site, p *Prediction, w Write) {
-			if s.isCache(w.Repo) {
+			if s.isCache(w.Repo) && !w.cached {
 				p.Refuse(CacheUnmixed, Refused)
 			}
 		},

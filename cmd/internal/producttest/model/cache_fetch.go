@@ -201,6 +201,7 @@ func (s *Site) recordFetch(op Op, image string) {
 	case op.Tag == "":
 	case image == "" && r.Tags[op.Tag].Image != "":
 		s.deleteTag(op.Repo, op.Tag)
+		r.History[len(r.History)-1].Withdrawn = true
 	case image == "":
 		delete(cmp.Or(r.Cached, &Cached{}).Served, op.Tag)
 	case s.tagFits(op.Repo, op.Tag):

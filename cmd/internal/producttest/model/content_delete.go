@@ -65,6 +65,7 @@ func removeManifest(s *Site, p *Prediction, op Op) {
 		p.Refuse(Complete, Refused)
 	}
 	s.checkNotFrozen(p, op.Repo, op.Image)
+	s.checkFormerTags(p, op)
 	for _, whole := range keys(r.Manifests) {
 		if slices.Contains(r.closure(whole), op.Image) {
 			s.checkUnpinned(p, op.Repo, whole)
@@ -82,6 +83,32 @@ func removeManifest(s *Site, p *Prediction, op Op) {
 	}
 }
 
+// checkFormerTags denies a user who may delete only some tags an image that has had another tag.
+func (s *Site) checkFormerTags(p *Prediction, op Op) {
+	if s.canOnTag(op.User, "delete", op.Repo, "*") {
+		return
+	}
+	r := s.repo(op.Repo)
+	hadTag := len(r.tagsOf(op.Image)) > 0
+	for _, f := range r.History {
+		isOwn := f.Image == op.Image && f.Tag != ""
+		hadTag = hadTag || isOwn
+		related := slices.ContainsFunc(withChildren(f.Image), func(m string) bool {
+			return m == Images[op.Image].Subject || slices.Contains(withChildren(op.Image), m)
+		})
+		switch {
+		case s.canOnTag(op.User, "delete", op.Repo, f.Tag):
+		case isOwn:
+			p.Refuse(Permissions, Refused)
+		case related:
+			p.Tolerate(Refused)
+		}
+	}
+	if !hadTag {
+		p.Tolerate(Refused) // unless the user has pushed it
+	}
+}
+
 // deleteManifest moves a manifest to the trash, under its tags if it has any.
 func (s *Site) deleteManifest(repo, image string) {
 	r := s.Repos[repo]
@@ -93,6 +120,7 @@ func (s *Site) deleteManifest(repo, image string) {
 		s.addFormer(r, "", image)
 	}
 	delete(r.Manifests, image)
+	r.Dropped = append(r.Dropped, image)
 }
 
 // deleteUnused deletes an image with its platforms and referrers, except for the manifests that something else needs.
@@ -105,6 +133,7 @@ func (s *Site) deleteUnused(repo, image string, permanent bool) {
 		s.addFormer(r, "", image)
 	}
 	delete(r.Manifests, image)
+	r.Dropped = append(r.Dropped, image)
 	s.deleteDependents(repo, image, permanent)
 }
 

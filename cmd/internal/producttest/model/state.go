@@ -32,6 +32,7 @@ type Repo struct {
 	Tags      map[string]Tag
 	Manifests map[string]bool // by image
 	History   []Former        // oldest first
+	Dropped   []string        // deleted manifests that the trash may have
 	Pins      map[string]Pin
 	Cached    *Cached // nil unless a cache has filled the repository
 
@@ -56,6 +57,7 @@ type Write struct {
 	From             string // the source of a promotion
 	Repo, Tag, Image string
 	With             []string // platforms and referrers that are added too
+	cached           bool     // undoes a deletion in a cache
 	sparse           bool     // layers may be missing
 	concurrent       []string // manifests that the same request may add first
 }

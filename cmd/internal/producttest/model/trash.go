@@ -16,6 +16,7 @@ type Former struct {
 	Tag, Image   string
 	Ended, Until time.Duration
 	Held         bool // still in the trash
+	Withdrawn    bool // a cache has deleted the tag to follow its upstream
 	Unadmitted   bool // a rename has added a policy, so a restore is no rollback
 }
 
@@ -79,6 +80,7 @@ func (r *Repo) release(selected func(Former) bool) {
 		r.History[i].Held = f.Held && !selected(f)
 	}
 	r.History = slices.DeleteFunc(r.History, func(f Former) bool { return !f.Held && f.Tag == "" })
+	r.Dropped = filter(r.Dropped, func(image string) bool { return slices.Contains(r.trashed(), image) })
 }
 
 // has reports whether a former value is current again.

@@ -34,11 +34,15 @@ func (s *Site) checkRestore(p *Prediction, op Op, from *Repo, f Former, all []Fo
 	for _, other := range all {
 		w.concurrent = append(w.concurrent, other.Image)
 	}
-	if from.Cached != nil && s.Repos[op.Repo] == nil { // a cache has only the platforms and layers that it has fetched
+	if from.Cached != nil && (s.Repos[op.Repo] == nil || r.Cached != nil) { // a cache has only the platforms and layers that it has fetched
 		w.sparse = true
-		w.With = filter(w.With, func(platform string) bool {
-			return slices.ContainsFunc(from.History, func(other Former) bool { return other.Held && other.Image == platform })
-		})
+		w.With = filter(w.With, func(platform string) bool { return slices.Contains(from.Dropped, platform) })
+		last := from.latest(func(other Former) bool { return other.Tag == f.Tag })[0]
+		wasDeleted := r.Tags[f.Tag].Image == "" && last.Image == f.Image && !last.Withdrawn
+		w.cached = f.Tag == "" || r.has(f) || wasDeleted
+		if from != r && len(from.trashed()) == 0 {
+			p.Tolerate(Refused)
+		}
 	}
 	for _, other := range from.History {
 		if other.Held && other.Ended >= f.Ended && slices.Contains(withChildren(f.Image), Images[other.Image].Subject) {
@@ -55,7 +59,7 @@ func (s *Site) checkRestore(p *Prediction, op Op, from *Repo, f Former, all []Fo
 		p.Refuse(NewerPush, Refused)
 	}
 	lacksPlatform := len(without(Images[f.Image].Children, keys(r.Manifests))) > 0
-	if r.Cached != nil && w.Tag == "" && r.Manifests[f.Image] && lacksPlatform {
+	if r.Cached != nil && !w.cached && w.Tag == "" && r.Manifests[f.Image] && lacksPlatform {
 		w.With = nil
 		p.Tolerate(Refused) // the index is unchanged, unless the trash has a part that the cache lacks
 	}
@@ -65,7 +69,7 @@ func (s *Site) checkRestore(p *Prediction, op Op, from *Repo, f Former, all []Fo
 	}
 	s.checkWrite(p, w)
 	switch {
-	case from.Cached == nil || s.Repos[op.Repo] == nil:
+	case from.Cached == nil || w.sparse:
 	case addsManifests:
 		p.Refuse(CacheUnmixed, Refused)
 	default:
@@ -152,7 +156,8 @@ func restoreRepo(s *Site, p *Prediction, op Op) {
 	}
 	s.restoreValues(p, op, from, values)
 	nameFree := !exists && s.Aliases[op.Repo] == ""
-	if nameFree && !s.frozen(op.Repo) && !s.isCache(op.Repo) && slices.ContainsFunc(values, func(f Former) bool { return f.Held }) {
+	mixes := s.isCache(op.Repo) && from.Cached == nil
+	if nameFree && !s.frozen(op.Repo) && !mixes && slices.ContainsFunc(values, func(f Former) bool { return f.Held }) {
 		p.Attempt = func() { s.Repos[op.Repo], s.Deleted[op.Repo] = from, deleted[:len(deleted)-1] }
 	}
 }

@@ -1,0 +1,119 @@
+package admin
+
+import (
+	"fmt"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/pontoon-registry/pontoon/meta"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+// imageOf returns the start of a request for an image of pay/app.
+func imageOf(d meta.Digest) string {
+	return "{'repository':'pay/app','repositories':'pay/app','digest':'" + d.String() + "'"
+}
+
+// collect deletes untagged manifests as gc.untagged does, each after its grace period.
+func (f trashFixture) collect(manifests ...meta.Digest) {
+	begin := &metav1.BeginCycle{Untagged: true, Trigger: metav1.CycleTrigger_CYCLE_TRIGGER_SCHEDULE}
+	cycle := f.mustPropose(&metav1.Command{Kind: &metav1.Command_BeginCycle{BeginCycle: begin}})
+	for _, d := range manifests {
+		f.advanceDays(2)
+		c := &metav1.DeleteUntagged{Cycle: cycle, Repository: app, Digests: [][]byte{d.Bytes()}}
+		f.mustPropose(&metav1.Command{Kind: &metav1.Command_DeleteUntagged{DeleteUntagged: c}})
+	}
+}
+
+func TestCollectedImagesCanBeRestored(t *testing.T) {
+	f := newTrashFixture(t)
+	replaced := f.push("a")
+	f.put(t, app, "newer", nil, "", "a")
+	platform := f.put(t, app, "amd64", nil, "")
+	index := f.put(t, app, "index", []meta.Digest{platform}, "")
+	signature := f.push(signatureOf(index))
+	plain := f.put(t, app, "by digest", nil, "")
+	before := f.advanceDays(11)
+	f.collect(replaced, index, platform, signature, plain)
+	f.wantState("a 1")
+	f.want("dev", "Restore", imageOf(index)+"}", "!refusal")
+	f.wantState("a sig 4")
+	f.want("dev", "Restore", imageOf(replaced)+"}", "!refusal")
+	f.want("dev", "Restore", fmt.Sprintf("%s,'toIndex':%d}", wholeApp, before), "!refusal")
+	f.wantState("a sig 6")
+}
+
+func TestACollectedImageHasTheWindowOfItsFormerTags(t *testing.T) {
+	f := newTrashFixture(t)
+	f.setTrash(&metav1.Trash{Keep: 1e15, Windows: []*metav1.Window{{Repositories: app, Tags: "a"}}})
+	replaced, plain := f.push("a"), f.put(t, app, "by digest", nil, "")
+	f.put(t, app, "newer", nil, "", "a")
+	f.collect(replaced, plain)
+	f.want("dev", "ListTrash", "", plain.String(), "!"+replaced.String())
+}
+
+func TestTheAdviceOfEmptyingErasesTheImage(t *testing.T) {
+	advice := regexp.MustCompile("`pontoon (manifest delete|trash empty) pay/app@(sha256:[0-9a-f]+)")
+	for name, prepare := range map[string]func(f trashFixture, leak meta.Digest){
+		"overwritten": func(trashFixture, meta.Digest) {},
+		"tagged":      func(f trashFixture, _ meta.Digest) { f.put(f.t, app, "a", nil, "", "b") },
+		"deleted":     func(f trashFixture, leak meta.Digest) { f.remove(leak, "") },
+		"collected":   func(f trashFixture, leak meta.Digest) { f.collect(leak) },
+		"in an index": func(f trashFixture, leak meta.Digest) { f.put(f.t, app, "i", []meta.Digest{leak}, "", "i") },
+		"in a deleted index": func(f trashFixture, leak meta.Digest) {
+			f.remove(f.put(f.t, app, "i", []meta.Digest{leak}, "", "i"), "")
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			f := newTrashFixture(t)
+			leak := f.push("a")
+			f.put(t, app, "clean", nil, "", "a")
+			prepare(f, leak)
+			f.want("lead", "EmptyTrash", tagA+",'preview':true}", leak.String()+" stays in")
+			for _, command := range advice.FindAllStringSubmatch(f.want("lead", "EmptyTrash", tagA+"}"), -1) {
+				d, err := meta.ParseDigest(command[2])
+				f.must(err)
+				if strings.HasPrefix(command[1], "trash") {
+					f.want("lead", "EmptyTrash", imageOf(d)+"}", "'values'")
+				} else {
+					f.remove(d, ",'forEver':true", "notBefore", "!remains")
+				}
+			}
+			f.wantState("a 1")
+			f.want("lead", "ListTrash", "", "!sha256")
+		})
+	}
+}
+
+func TestPreviewsNameTheImagesThatAreNotErased(t *testing.T) {
+	f := newTrashFixture(t)
+	index, platform := f.pushSigned("a", "amd64")
+	f.want("lead", "RemoveTag", tagA+",'forEver':true,'preview':true}", "notBefore", "!remains")
+	f.put(t, app, "a", []meta.Digest{platform}, "", "b")
+	f.want("lead", "RemoveTag", tagA+",'forEver':true,'preview':true}", "tag b names it", "--permanent")
+	f.remove(index, "")
+	f.want("lead", "EmptyTrash", wholeApp+",'preview':true}", platform.String()+" stays in the repository", "!"+index.String())
+	f.remove(platform, "")
+	f.want("lead", "EmptyTrash", wholeApp+",'preview':true}", "notBefore", "!remains")
+}
+
+func TestTagLimitsApplyToUntaggedImages(t *testing.T) {
+	for _, days := range []int64{0, 15} {
+		f := newTrashFixture(t)
+		prod, platform := f.pushSigned("prod", "amd64")
+		dev, devPlatform := f.pushSigned("dev-1", "arm64")
+		promoted := f.put(t, app, "promoted", nil, "", "dev-2", "prod")
+		f.put(t, app, "newer", nil, "", "prod", "dev-1")
+		plain := f.put(t, app, "by digest", nil, "")
+		f.advanceDays(days)
+		for _, d := range []meta.Digest{prod, promoted, plain, f.push(signatureOf(platform))} {
+			f.want("robot", "RemoveManifest", imageOf(d)+"}", "permission_denied")
+		}
+		wrapper := f.put(t, app, "wrapper", []meta.Digest{prod}, "", "dev-3")
+		f.want("robot", "RemoveManifest", imageOf(wrapper)+",'whole':true}", "permission_denied")
+		for _, d := range []meta.Digest{dev, devPlatform} {
+			f.want("robot", "RemoveManifest", imageOf(d)+"}", "heldUntil")
+		}
+	}
+}

@@ -1,0 +1,32 @@
+package meta
+
+import (
+	"strings"
+	"testing"
+)
+
+func TestDeletionsInACacheCanBeUndone(t *testing.T) {
+	s := newStoryRunner(t)
+	expect := func(line, want string) {
+		t.Helper()
+		if got := s.runEntry([]string{line}); !strings.Contains(got, want) {
+			t.Fatalf("%s: got %q, expected %q", line, got, want)
+		}
+	}
+	s.must("init version=12\nterm n=1 keep=100h\nremote name=hub\n" + `set_proxy {proxy {repositories: "hub/**" remote: "hub" allow: "**"}}`)
+	s.must("put repo=hub/a digest=@a tags=v1 fetched\nretain tags=*")
+	expect("plan? repo=hub/a", "remove=true")
+	s.must("begin-run\nexpire-tags")
+	expect("delete-repo repo=hub/a limit=10 fetched", "has images in the trash")
+	s.must("restore repo=hub/a tag=v1")
+	expect("content?", "tags=[v1] live=[@a]")
+
+	s.must("delete-repo repo=hub/a limit=10\nrestore-repo repo=hub/a\nrestore repo=hub/a tag=v1\nrestore-repo repo=hub/a done")
+	expect("content?", "tags=[v1] live=[@a]")
+
+	// The upstream moves the tag, and then removes it.
+	s.must("put repo=hub/a digest=@b tags=v1 fetched")
+	expect("restore repo=hub/a tag=v1", "denied")
+	s.must("follow repo=hub/a tag=v1 before=@b fetched")
+	expect("restore repo=hub/a tag=v1", "denied")
+}

@@ -1,0 +1,87 @@
+package meta
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// Remnants finds the images that a permanent deletion leaves under one repository name. It is valid until its View is closed.
+type Remnants struct {
+	// Guard selects the repository and the caller.
+	Guard Guard
+	// Deleted are the deleted repositories of that name that the caller may see.
+	Deleted []Life
+	// Emptied reports whether the deletion will remove a value from the trash.
+	Emptied func(Value) bool
+}
+
+// Describe returns a message for an image that remains, with the commands that erase it. If the image is erased, it returns a message
+// for each platform that remains although no other image uses it.
+func (m Remnants) Describe(image Digest) (messages []string, err error) {
+	r, repository := m.Guard.access.r, m.Guard.repository
+	reachable([]Digest{image}, func(d Digest) (platforms []Digest) {
+		state := "in the trash"
+		if row := r.manifest(repository, d); row != nil {
+			reason := r.keepReason(repository, d, row, m.Guard.access.now)
+			if reason != "" && d != image {
+				return nil
+			}
+			state = strings.TrimSuffix("in the repository and can still be pulled: "+reason, ": ")
+			if denial := m.Guard.DropManifest(d); denial != nil {
+				messages = append(messages, fmt.Sprintf("%s@%s stays %s. It cannot be deleted: %v", repository, d, state, denial))
+				return nil
+			}
+		}
+		if commands := m.commands(d, map[Digest]bool{}); len(commands) > 0 {
+			advice := strings.Join(commands, ", then ")
+			messages = append(messages, fmt.Sprintf("%s@%s stays %s. To erase it, run %s", repository, d, state, advice))
+			return nil
+		}
+		for _, l := range m.lives() {
+			for _, child := range r.held(l, d).GetManifest().GetChildren() {
+				platforms = append(platforms, Digest(child))
+			}
+		}
+		return platforms
+	})
+	return messages, r.err
+}
+
+func (m Remnants) lives() []Life {
+	return append([]Life{m.Guard.access.r.life(m.Guard.repository)}, m.Deleted...)
+}
+
+// commands returns the commands that erase a manifest, after those for the indexes that keep it.
+func (m Remnants) commands(d Digest, seen map[Digest]bool) (commands []string) {
+	if seen[d] || len(seen) >= maxWalk {
+		return nil
+	}
+	seen[d] = true
+	r, repository := m.Guard.access.r, m.Guard.repository
+	var parents []Digest
+	var own []string
+	if r.manifest(repository, d) != nil {
+		parents = r.parents(repository, d, maxWalk)
+		if len(parents) == 0 || len(r.tagsOf(repository, d, 1)) > 0 { // otherwise it is deleted with its last index
+			own = append(own, fmt.Sprintf("`pontoon manifest delete %s@%s --permanent`", repository, d))
+		}
+	}
+	for _, l := range m.lives() {
+		parents = append(parents, r.heldParents(l, d)...)
+		if !r.has(l.key(rangeHeld, d)) {
+			continue
+		}
+		r.claimants(l, d, func(v Value) bool {
+			if m.Emptied(v) {
+				return true
+			}
+			own = append(own, fmt.Sprintf("`pontoon trash empty %s@%s`", repository, d))
+			return false
+		})
+	}
+	for _, parent := range parents {
+		commands = append(commands, m.commands(parent, seen)...)
+	}
+	return append(commands, slices.Compact(own)...)
+}
