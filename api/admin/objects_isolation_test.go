@@ -27,17 +27,17 @@ func TestOneProjectDoesNotBlockAnother(t *testing.T) {
 		signer      = "{'name':'pay/k#','signer':{'key':{'pem':'x'}}}"
 	)
 	exemption, web := "{'name':'pay/e#','exemption':{"+exemptionTerms()+"}}", projectObject("web")
-	rule := func(name string, users int) string {
-		who := numbered(users, "'user:#"+strings.Repeat("x", 100)+"'")
-		return "{'name':'pay/" + name + "','accessRule':{'who':[" + who + "],'role':'viewer','repositories':['pay/**']}}"
+	rule := func(project string) string {
+		who := numbered(100, "'user:#"+strings.Repeat("x", 100)+"'")
+		return "{'name':'" + project + "/r#','accessRule':{'who':[" + who + "],'role':'viewer','repositories':['" + project + "/**']}}"
 	}
 	another := func(object string) string { return strings.Replace(object, "#", "new", 1) }
 	for name, c := range map[string]struct{ before, method, byHand, after string }{
 		"frozen and changed": {description, "SetFreeze", freeze, strings.Replace(description, "old", "new", 1)},
 		"frozen and pruned":  {description, "SetFreeze", freeze, web},
-		"all signers":        {web, "ApplyObjects", objectsOf("", numbered(64, signer)), another(signer)},
+		"all signers":        {web, "ApplyObjects", objectsOf("", numbered(64, signer)), numbered(50, strings.Replace(signer, "k#", "n#", 1))},
 		"all exemptions":     {web, "ApplyObjects", objectsOf("", numbered(500, exemption)), another(exemption)},
-		"all access rules":   {web, "ApplyObjects", objectsOf("", numbered(92, rule("r#", 100))), numbered(5, rule("n#", 100))},
+		"all access rules":   {web, "ApplyObjects", objectsOf("", numbered(92, rule("pay"))), numbered(5, rule("hidden"))},
 		"secret in use": {
 			web, "ApplyObjects", objectsOf("", robotObject("pay/own", robotSecret(1))), robotObject("pay/ci", robotSecret(1)),
 		},
@@ -46,6 +46,7 @@ func TestOneProjectDoesNotBlockAnother(t *testing.T) {
 			f := newAccessFixture(t)
 			f.want("root", "ApplyObjects", objectsOf("", c.before, ruleObject("departed", "user:clerk", "hidden/**")), "'changes'")
 			f.want("lead", c.method, c.byHand)
+			f.want("root", "ApplyObjects", "{'source':'pay/default','release':true}") // as if the objects were created by hand
 			f.want("root", "ApplyObjects", objectsOf(skipping, c.after), "'skippedCode'")
 			f.wantAccess("user:clerk", "pull", "hidden/app", notAllowed)
 		})
