@@ -164,7 +164,7 @@ func (rt route) byTag() bool {
 
 // fillAuditRecord sets the repository, revision, tags and digest that the request refers to.
 func (rt route) fillAuditRecord(record *auditv1.Record, r *http.Request, responseHeader http.Header) {
-	record.Repository = cmp.Or(responseHeader.Get(meta.HeaderRenamedTo), rt.name)
+	record.Repository = rt.repository(responseHeader)
 	if revision := responseHeader.Get("Pontoon-Revision"); revision != "" {
 		record.Revision, _ = strconv.ParseUint(revision, 10, 64)
 	}

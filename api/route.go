@@ -1,12 +1,15 @@
 package api
 
 import (
+	"cmp"
+	"net/http"
 	"slices"
 	"strings"
 
 	"github.com/pontoon-registry/pontoon/api/admin"
 	"github.com/pontoon-registry/pontoon/api/auth"
 	"github.com/pontoon-registry/pontoon/api/metrics"
+	"github.com/pontoon-registry/pontoon/meta"
 )
 
 // AgentPathPrefix starts the paths of the API for agents.
@@ -93,4 +96,9 @@ func (rt route) isLongRunning() bool {
 		return true
 	}
 	return false
+}
+
+// repository returns the repository that has served a request, given the header of the response. It is never an alias.
+func (rt route) repository(response http.Header) string {
+	return cmp.Or(response.Get(meta.HeaderRenamedTo), rt.name)
 }

@@ -43,7 +43,7 @@ func (s *Server) notifyPull(r *http.Request, res *response) {
 		Actor:         state.userName(),
 		ClientAddress: r.RemoteAddr,
 		RequestId:     state.id,
-		Repository:    strings.Clone(state.route.name),
+		Repository:    strings.Clone(state.route.repository(res.Header())),
 		After:         d.Bytes(),
 		Host:          strings.Clone(meta.ClientText(r.Host)),
 		UserAgent:     strings.Clone(meta.ClientText(redact.Text(r.UserAgent()))),

@@ -8,7 +8,11 @@ import (
 
 // execute authorizes, checks and applies one command. It returns the result, or an *Error that rejects the command.
 func (t *txn) execute(c *metav1.Command) (*metav1.Result, error) {
+	rules := t.rules
 	result, err := t.executeCommand(c)
+	if err == nil && t.rules != rules && t.tracksRenames() {
+		t.releaseProtections()
+	}
 	if err == nil && t.system.GetVersion() >= versionOfSafeguards {
 		t.dropStaleSources()
 	}

@@ -37,6 +37,9 @@ func (t *txn) deleteProject(c *metav1.DeleteProject) (*metav1.Result, error) {
 	t.dropProjectAutomation(name)
 	t.dropProjectPolicy(name)
 	t.dropProjectFreezes(name)
+	if t.tracksRenames() { // inherited tags have no effect without these rows
+		t.eachFormerNames(name+"/", func(repository string, _ *metav1.FormerNames) { t.del(nameKey(nil, rangeFormerNames, repository)) })
+	}
 	t.del(nameKey(nil, rangeQuota, name))
 	for slot := range int64(DaysKept) {
 		if key := dayKey(slot, name); t.has(key) {

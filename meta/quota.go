@@ -196,6 +196,9 @@ func (t quotas) enforce(before *rows, repository string) error {
 		return nil
 	}
 	old := before.standing(current.Project, t.tx.system, t.tx.clock).forRepository(repository)
+	if err := checkMovedTrash(before, repository, old, current); err != nil && t.tx.tracksRenames() {
+		return err
+	}
 	tags, limit := current.Tags-old.Tags, current.Quota.GetTags()
 	if tags > 0 && limit > 0 && current.Tags > limit && current.Tags <= limit+max(limit, minSpareTags) {
 		tags -= t.newSignatures(before, repository)

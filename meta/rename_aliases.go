@@ -63,7 +63,16 @@ func (a Access) grant(rights policy.Rights, access policy.Access) (rule string, 
 	return "", &policy.DeniedError{Message: rights.Subject() + " may not " + string(access.Verb) + " " + access.Repository + ": " + reason}
 }
 
-// aliasesAfter returns the aliases that the new name has after the switch. It may have some from a deleted repository.
+// JudgeAlias authorizes an access by an alias as a request does. An alias accepts no change of content.
+func (a Access) JudgeAlias(rights policy.Rights, access policy.Access) error {
+	if access.Verb == policy.Push || access.Verb == policy.Delete {
+		return &policy.DeniedError{Message: access.Repository + " was renamed, and the old name only serves pulls"}
+	}
+	_, err := a.grant(rights, access)
+	return err
+}
+
+// aliasesAfter returns the aliases that the new name has after the switch. It may have its own.
 func (r renamer) aliasesAfter() []string {
 	all := slices.Concat(r.tx.formerNames(r.to).GetAliases(), r.tx.formerNames(r.from).GetAliases(), []string{r.from})
 	return slices.DeleteFunc(all, func(name string) bool { return name == r.to })
@@ -71,7 +80,7 @@ func (r renamer) aliasesAfter() []string {
 
 // moveAliases points the old name and its aliases at the new name, so that resolving a name takes one lookup.
 func (r renamer) moveAliases() {
-	t, names := r.tx, r.aliasesAfter()
+	t, names, protections := r.tx, r.aliasesAfter(), r.protectionsAfter()
 	t.delIfExists(nameKey(nil, rangeAlias, r.to))
 	for _, name := range names {
 		alias := cmp.Or(t.alias(name), &metav1.Alias{Name: name, Created: t.stamp()})
@@ -79,9 +88,45 @@ func (r renamer) moveAliases() {
 		t.put(nameKey(nil, rangeAlias, name), alias)
 	}
 	if t.formerNames(r.from) != nil { // the row also marks a name that may have inherited tags
-		t.put(nameKey(nil, rangeFormerNames, r.from), &metav1.FormerNames{})
+		t.setAliases(r.from, nil)
 	}
-	t.put(nameKey(nil, rangeFormerNames, r.to), &metav1.FormerNames{Aliases: names})
+	t.put(nameKey(nil, rangeFormerNames, r.to), &metav1.FormerNames{Aliases: names, Protections: protections})
+}
+
+func (t *change) setAliases(repository string, names []string) {
+	row := &metav1.FormerNames{Aliases: names, Protections: t.formerNames(repository).GetProtections()}
+	t.put(nameKey(nil, rangeFormerNames, repository), row)
+}
+
+// endAliases deletes the aliases of a repository that is being deleted, so that they never serve a later one with its name.
+func (t *change) endAliases(l Life) {
+	for _, name := range t.formerNames(l.Repository).GetAliases() {
+		t.endAlias(t.alias(name), l)
+	}
+}
+
+// endAlias deletes an alias, and records it for a restore of the deleted repository l.
+func (t *change) endAlias(alias *metav1.Alias, l Life) {
+	t.dropAlias(alias)
+	if former := t.formerLife(l); former != nil {
+		former.Aliases = append(former.Aliases, alias)
+		t.put(l.key(rangeLife, ""), former)
+	}
+}
+
+// restoreAliases undoes endAliases, except for names that are in use again, or whose project has been deleted or created since.
+func (t *change) restoreAliases(l Life) {
+	former := t.formerLife(l)
+	for _, alias := range former.GetAliases() {
+		name, row := alias.GetName(), t.repository(alias.GetName())
+		cleaning := HiddenByRename(row) && row.GetRenaming() == name
+		taken := (row != nil && !cleaning) || t.alias(name) != nil || t.proxyOf(name) != nil
+		if taken || t.projectStart(ProjectOf(name)).GetIndex() >= former.GetDeleted().GetIndex() {
+			continue
+		}
+		t.put(nameKey(nil, rangeAlias, name), alias)
+		t.setAliases(l.Repository, append(t.formerNames(l.Repository).GetAliases(), name))
+	}
 }
 
 // useAlias returns the repository that was pulled by a name, and records the pulls if the name is an alias.
@@ -104,11 +149,19 @@ func (t *txn) removeAlias(c *metav1.RemoveAlias) (*metav1.Result, error) {
 	if err := frozenError(name, t.storedFreeze(name, t.now()), t.now(), t.wall); err != nil {
 		return nil, err
 	}
+	t.dropAlias(alias)
+	return nil, nil
+}
+
+func (t *change) dropAlias(alias *metav1.Alias) {
+	name := alias.GetName()
 	others := slices.DeleteFunc(t.formerNames(alias.GetTarget()).GetAliases(), func(other string) bool { return other == name })
-	t.put(nameKey(nil, rangeFormerNames, alias.GetTarget()), &metav1.FormerNames{Aliases: others})
+	t.setAliases(alias.GetTarget(), others)
+	if t.tracksRenames() {
+		t.moveTickets(name, alias.GetTarget())
+	}
 	t.del(nameKey(nil, rangeAlias, name))
 	t.event(&metav1.Event{Action: metav1.Action_ACTION_REMOVE_ALIAS, Repository: name})
-	return nil, nil
 }
 
 // Alias returns the alias with this name, or nil if there is none.

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"math"
 	"slices"
+	"strings"
 
 	"github.com/pontoon-registry/pontoon/meta/policy"
 	"github.com/pontoon-registry/pontoon/meta/units"
@@ -21,13 +22,13 @@ func (r renamer) checkNames() error {
 	switch alias := t.alias(r.to); {
 	case source == nil || source.GetDeleting():
 		return unknown(noun, "repository %s: not found", r.from)
-	case isCached(source) || t.proxyOf(r.to) != nil:
+	case isCached(source) || (r.row.GetMerge() && isCached(target)) || t.proxyOf(r.to) != nil:
 		return Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_PROXY, "a repository cannot be moved into or out of a pull-through cache")
-	case previous != nil && !renameEnded(previous):
+	case previous != nil && !renameEnded(previous), source.GetRenaming() != "":
 		return conflict(noun, "repository %s: an earlier rename has not finished: try again later", r.from)
-	case HiddenByRename(target):
+	case HiddenByRename(target), r.row.GetMerge() && target.GetRenaming() != "":
 		return conflict(noun, "repository %s: another rename still uses this name: try again later", r.to)
-	case target != nil:
+	case target != nil && !r.row.GetMerge(), target.GetDeleting(), r.to == r.from:
 		return conflict(noun, "repository %s: already exists", r.to)
 	case alias != nil && alias.GetTarget() != r.from:
 		return conflict(noun, "%s is a former name of another repository: remove that alias first", r.to)
@@ -69,6 +70,20 @@ func (r renamer) checkRulesKept() error {
 	return nil
 }
 
+// checkMovedTrash rejects a step of a rename that takes the trash of the target's project over its limit. That would evict the
+// project's own images, or block its pushes.
+func checkMovedTrash(before *rows, target string, old, current Standing) error {
+	if current.Held <= old.Held || !current.exceeds(0, current.Held, current.Quota.GetHeld()) {
+		return nil
+	}
+	r := before.rename(before.repository(target).GetRenaming())
+	if r.GetState() != metav1.RenameState_RENAME_STATE_COPYING {
+		return nil
+	}
+	return current.quotaError("its trash would hold at least %s, and the limit is %s. Raise the limit, or run `pontoon trash empty %s`",
+		units.Bytes(current.Held), units.Bytes(current.Quota.GetHeld()), r.GetFrom())
+}
+
 // gainsRule reports whether an admission rule applies to a tag only under the new name.
 func (r renamer) gainsRule(tag string) bool {
 	return slices.ContainsFunc(admissionRules(r.tx.policyOf(r.to), r.tx.system, r.to), func(rule admissionRule) bool {
@@ -79,15 +94,15 @@ func (r renamer) gainsRule(tag string) bool {
 // gainsRevocation reports whether a revocation applies only under the new name.
 func (r renamer) gainsRevocation() bool {
 	return slices.ContainsFunc(r.tx.allRevocations(math.MaxInt), func(v *metav1.Revocation) bool {
-		patterns := []string{v.GetRepositories()}
-		return policy.Covers(patterns, r.to) && !policy.Covers(patterns, r.from)
+		inBoth := r.tx.tracksRenames() && r.tx.revoked(r.from, v.GetWhat(), v.GetId()) != nil
+		return revokesOnly(v, r.to, r.from) && !inBoth
 	})
 }
 
-// renameAdmission evaluates the admission rules of the new name for the tags of one step.
+// renameAdmission evaluates the admission rules of the new name for the images of one step.
 type renameAdmission struct {
 	renamer
-	// pendingKey and pendingTag are the first tag that needs a verification or scan. wanted are the requests for all such tags.
+	// pendingKey and pendingTag are the first tag or digest that needs a verification or scan. wanted are the requests for all.
 	pendingKey []byte
 	pendingTag string
 	wanted     []*metav1.Wanted
@@ -102,15 +117,44 @@ func (a *renameAdmission) evaluator(repository string) *evaluator {
 	}
 }
 
-// check evaluates a row of rangeTagged like the promotion of that tag. A rule of both names does not count if the tag
-// violates it already: otherwise one old image with a new vulnerability would prevent every rename. That exception does not
-// cover a revocation in the target, because an admin of the source can cause a violation at will.
-func (a *renameAdmission) check(key, _ []byte) (work int, err error) {
+// checkTag evaluates a row of rangeTagged like the promotion of that tag.
+func (a *renameAdmission) checkTag(key, _ []byte) (int, error) {
 	_, rest := cutName(key[1:])
 	d, rest := cutDigest(rest)
 	tag, _ := cutName(rest)
+	return a.check(key, tag, func(ev *evaluator) []Ruling { return ev.rulings(tag, d) })
+}
+
+// checkUntagged evaluates an image that no tag or index names. Only rules that deny its pulls count, as no rule denies its push.
+func (a *renameAdmission) checkUntagged(key, _ []byte) (int, error) {
+	_, d := cutDigestKey(key)
+	if len(a.tx.tagsOf(a.from, d, 1)) > 0 || len(a.tx.parents(a.from, d, 1)) > 0 {
+		return 0, nil
+	}
+	return a.check(inRange(stageUntagged, key), d.String(), func(ev *evaluator) (all []Ruling) {
+		for _, rule := range admissionRules(ev.policy, ev.system, ev.repository) {
+			if rule.GetRefusePulls() && appliesToTag(rule, "") && !ev.isAttachment(d) {
+				all = append(all, ev.ruling(rule, d))
+			}
+		}
+		return all
+	})
+}
+
+// image returns the name of a tag or digest in the source, and its kind.
+func (a *renameAdmission) image(reference string) (name, kind string) {
+	if strings.Contains(reference, ":") {
+		return a.from + "@" + reference, "untagged image"
+	}
+	return a.from + ":" + reference, "tag"
+}
+
+// check compares the rulings for an image under both names. A rule of both names does not count if the image
+// violates it already: otherwise one old image with a new vulnerability would prevent every rename. That exception does not
+// cover a revocation in the target, because an admin of the source can cause a violation at will.
+func (a *renameAdmission) check(key []byte, reference string, evaluate func(*evaluator) []Ruling) (work int, err error) {
 	source, target := a.evaluator(a.from), a.evaluator(a.to)
-	rulings := target.rulings(tag, d)
+	rulings := evaluate(target)
 	work = len(rulings) + (maxFindingsRead-target.budget)*renameStep/maxFindingsRead
 	for _, after := range rulings {
 		unchanged := func(before Ruling) bool {
@@ -120,15 +164,16 @@ func (a *renameAdmission) check(key, _ []byte) (work int, err error) {
 			continue
 		}
 		revoked := (after.Revoked || after.incomplete) && a.gainsRevocation()
-		if !revoked && slices.ContainsFunc(source.rulings(tag, d), unchanged) {
+		if !revoked && slices.ContainsFunc(evaluate(source), unchanged) {
 			continue
 		}
 		if after.Standing == Unmet || len(after.wanted) == 0 {
+			name, kind := a.image(reference)
 			return 0, Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_VERDICT,
-				"%s:%s is not allowed in %s: %s. Fix or delete the tag, and rename again", a.from, tag, a.to, after)
+				"%s is not allowed in %s: %s. Fix or delete the %s, and rename again", name, a.to, after, kind)
 		}
 		if a.pendingKey == nil {
-			a.pendingKey, a.pendingTag = key, tag
+			a.pendingKey, a.pendingTag = key, reference
 		}
 		a.wanted = append(a.wanted, after.wanted...)
 	}
@@ -144,8 +189,9 @@ func (a *renameAdmission) await() error {
 		return nil
 	}
 	if a.tx.now() >= a.row.GetUntil() {
-		return Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_VERDICT, "%s:%s was not verified or scanned for %s within %s",
-			a.from, a.pendingTag, a.to, units.Duration(renameWaitTimeout))
+		name, _ := a.image(a.pendingTag)
+		return Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_VERDICT, "%s was not verified or scanned for %s within %s",
+			name, a.to, units.Duration(renameWaitTimeout))
 	}
 	a.row.Next = a.pendingKey
 	_, err := a.tx.wantExaminations(&metav1.WantExaminations{Wanted: a.wanted[:min(len(a.wanted), maxStep)]})

@@ -142,6 +142,9 @@ func (t *txn) deleteRepository(c *metav1.DeleteRepository) (*metav1.Result, erro
 		row.Deleting, row.Restoring = true, false
 		t.put(nameKey(nil, rangeRepository, name), row)
 		t.event(&metav1.Event{Action: metav1.Action_ACTION_DELETE_REPOSITORY, Repository: name})
+		if t.tracksRenames() {
+			t.endAliases(t.life(name))
+		}
 	}
 	if key := nameKey(nil, rangeRepository, name); c.GetPatience() > 0 && t.system.GetVersion() >= versionOfConsole {
 		t.buf.del(dueKey(row.GetAbandoned(), key))

@@ -112,8 +112,8 @@ func (t *change) setRevocation(c *metav1.SetRevocation) (*metav1.Result, error) 
 		all = slices.Delete(all, i, i+1)
 	}
 	project, _, _ := strings.Cut(pattern, "/")
-	ofProject := 0
-	for _, o := range all {
+	created, ofProject := slices.DeleteFunc(slices.Clone(all), (*metav1.Revocation).GetInherited), 0
+	for _, o := range created {
 		if strings.HasPrefix(o.GetRepositories(), project+"/") {
 			ofProject++
 		}
@@ -129,9 +129,9 @@ func (t *change) setRevocation(c *metav1.SetRevocation) (*metav1.Result, error) 
 		return nil, tooLarge(metav1.Noun_NOUN_VERDICT,
 			"%s: is revoked in %d patterns of the project, and no more are accepted: revoke it in %s/**",
 			RevokedName(r), ofProject, project)
-	case len(all) >= 2*maxRevocations, len(all) >= maxRevocations && scope != policy.Everything:
+	case len(created) >= 2*maxRevocations, len(created) >= maxRevocations && scope != policy.Everything:
 		return nil, tooLarge(metav1.Noun_NOUN_VERDICT,
-			"%s: is revoked in %d patterns, and no more are accepted: revoke it in **", RevokedName(r), len(all))
+			"%s: is revoked in %d patterns, and no more are accepted: revoke it in **", RevokedName(r), len(created))
 	default:
 		all = append(all, &metav1.Revocation{
 			What:         r.GetWhat(),

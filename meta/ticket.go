@@ -59,6 +59,17 @@ func (t *txn) putTicket(c *metav1.PutTicket) (*metav1.Result, error) {
 	return nil, nil
 }
 
+// moveTickets moves the tickets that the leader has not moved yet when an alias ends.
+func (t *change) moveTickets(from, to string) {
+	for _, row := range allRows[metav1.Ticket](&t.rows, nameKey(nil, rangeTicket, from)) {
+		t.del(ticketKey(from, row.GetVulnerability()))
+		row.Repository, row.OpenedAs = to, cmp.Or(row.GetOpenedAs(), from)
+		if !t.has(ticketKey(to, row.GetVulnerability())) {
+			t.put(ticketKey(to, row.GetVulnerability()), row)
+		}
+	}
+}
+
 // ticketAttempts returns the times of the attempts in the hour before the cluster time now.
 func (r *rows) ticketAttempts(now int64) []int64 {
 	row := &metav1.TicketAttempts{}

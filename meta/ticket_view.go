@@ -34,11 +34,19 @@ func (t Tickets) Reverted() (*metav1.Stamp, error) {
 
 // In returns the tickets of a repository, which may have been deleted.
 func (t Tickets) In(repository string) (all []*metav1.Ticket, err error) {
-	t.v.scan(nameKey(nil, rangeTicket, repository), nil, func(k, value []byte) bool {
-		all = append(all, &metav1.Ticket{})
-		return t.v.decode(k, value, all[len(all)-1])
-	})
+	all = allRows[metav1.Ticket](&t.v.rows, nameKey(nil, rangeTicket, repository))
 	return all, t.v.err
+}
+
+// Each calls fn for every ticket.
+func (t Tickets) Each(fn func(*metav1.Ticket)) error {
+	t.v.scan(prefixKey(nil, rangeTicket), nil, func(k, value []byte) bool {
+		if row := (&metav1.Ticket{}); t.v.decode(k, value, row) {
+			fn(row)
+		}
+		return t.v.err == nil
+	})
+	return t.v.err
 }
 
 // NextRepository returns the first name after the given one that has a manifest or a ticket, or "" if there is none.

@@ -54,6 +54,7 @@ func (t *txn) restoreRepository(c *metav1.RestoreRepository) (*metav1.Result, er
 	row.Deleting, row.Restoring = !c.GetDone(), !c.GetDone()
 	t.put(nameKey(nil, rangeRepository, l.Repository), row)
 	if c.GetDone() {
+		t.restoreAliases(l)
 		t.del(l.key(rangeLife, ""))
 		t.event(&metav1.Event{Action: metav1.Action_ACTION_RESTORE_REPOSITORY, Repository: l.Repository})
 	}

@@ -32,6 +32,10 @@ var upgradeChecks = []struct {
 		"let the project's admin take them over with `pontoon apply`"},
 	{versionOfRevocations, (*View).anonymousAccessToDeny, "denies this anonymous access, which the settings under projects forbid",
 		"give the clients a login, and remove the access"},
+	{versionOfScaling, (*View).aliasesToEnd, "deletes these aliases, because their repositories were deleted",
+		"change the clients that pull them, and run `pontoon repo alias delete NAME`"},
+	{versionOfScaling, (*View).revocationsToMove, "applies these revocations again, which a rename had lifted",
+		"revoke under the new name, or delete the revocation"},
 	{NewestVersion, (*View).storedOptions, "enables these options, which an older node stored and ignored",
 		"save the objects again without them"},
 }

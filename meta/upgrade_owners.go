@@ -16,6 +16,9 @@ import (
 func (t *txn) finalizeUpgrade(c *metav1.RaiseVersion) (*metav1.Result, error) {
 	previous := t.system.GetVersion()
 	result, err := cluster{&t.change}.raiseVersion(c)
+	if err == nil && previous < versionOfScaling && t.tracksRenames() {
+		t.upgradeRenames()
+	}
 	if err != nil || previous >= versionOfRevocations || c.GetVersion() < versionOfScaling {
 		return result, err
 	}

@@ -147,3 +147,16 @@ func lookup[T any, Row interface {
 	}
 	return row
 }
+
+// allRows returns the rows whose keys start with prefix. It bypasses the row cache.
+func allRows[T any, Row interface {
+	*T
+	proto.Message
+}](r *rows, prefix []byte) (all []Row) {
+	r.scan(prefix, nil, func(k, value []byte) bool {
+		row := Row(new(T))
+		all = append(all, row)
+		return r.decode(k, value, row)
+	})
+	return all
+}

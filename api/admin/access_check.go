@@ -190,6 +190,9 @@ func (a *accessService) CheckAccess(ctx context.Context, req *adminv1.CheckAcces
 		}
 		out.Warnings = known.warnings()
 		rights, err := v.Access().Rights(id)
+		if err == nil && v.isAlias(t.repository) {
+			return v.checkAliasAccess(out, rights, policy.Access{Repository: t.repository, Verb: verb})
+		}
 		if err == nil {
 			out.Rule, err = t.authorize(v.Access(), rights, verb)
 		}
@@ -251,6 +254,9 @@ func (a *accessService) ListGrants(ctx context.Context, req *adminv1.ListGrantsR
 	return out, a.viewAccounts(ctx, t.repository, func(v callerView, known accounts) error {
 		out.Protections = mapped(withoutOwners(v.rules().Protections(t.repository, t.tag)), v.reviewScope().showProtection)
 		out.Warnings = known.warnings()
+		if v.isAlias(t.repository) {
+			out.Warnings = append(out.Warnings, v.aliasWarning(t.repository))
+		}
 		if _, err := v.Repository(t.repository); meta.KindOf(err) == metav1.Kind_KIND_UNKNOWN {
 			out.Warnings = append(out.Warnings,
 				"repository "+t.repository+" does not exist: these permissions would apply to a repository with exactly this name")

@@ -61,8 +61,12 @@ func (i interceptor) WrapUnary(next connect.UnaryFunc) connect.UnaryFunc {
 			if err := i.prepareRequest(ctx, req.Any()); err != nil {
 				return err
 			}
-			if res, err = next(ctx, req); err != nil || !isAnonymous(ctx) {
+			if res, err = next(ctx, req); err != nil {
 				return err
+			}
+			i.warnOfAliases(ctx, req, res)
+			if !isAnonymous(ctx) {
+				return nil
 			}
 			return hideUsers(res.Any())
 		})

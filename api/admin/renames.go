@@ -27,9 +27,8 @@ func (s renameService) RenameRepository(
 	if err := cmp.Or(meta.ParseRepository(from), meta.ParseRepository(to)); err != nil {
 		return nil, err
 	}
-	start := &metav1.Command{
-		Envelope: envelope(ctx), Kind: &metav1.Command_StartRename{StartRename: &metav1.StartRename{From: from, Repository: to}},
-	}
+	rename := &metav1.StartRename{From: from, Repository: to, Merge: req.GetMerge()}
+	start := &metav1.Command{Envelope: envelope(ctx), Kind: &metav1.Command_StartRename{StartRename: rename}}
 	out := &adminv1.RenameRepositoryResponse{}
 	err := s.access.viewAccounts(ctx, from, func(v callerView, known accounts) error {
 		if err := cmp.Or(v.authorize(policy.Administer, to), s.readOnly, v.checkNotHostname(to)); err != nil {
@@ -40,10 +39,19 @@ func (s renameService) RenameRepository(
 			return nil
 		}
 		complete, err := v.tryRename(start)
+		_, absent := v.Repository(to) // the View retains a storage error
+		if absent == nil && from != to && !req.GetMerge() && meta.KindOf(err) == metav1.Kind_KIND_CONFLICT {
+			return fmt.Errorf("%w; if it is a replicated copy, do not delete it: run `pontoon repo rename %s %s --merge`", err, from, to)
+		}
 		if err != nil || !req.GetDryRun() {
 			return err
 		}
 		out.Preview, err = renamePreview{v, from, to, s.throttleIfLong(ctx)}.build(known, complete)
+		if absent == nil {
+			out.Preview.Warnings = append(out.Preview.Warnings,
+				"a merge cannot be undone, and tags that were moved or deleted in "+to+" also change under the old name",
+				"the revocations of "+from+" will also apply to the images in "+to+", which this preview does not check")
+		}
 		if s.hasTokenServer {
 			out.Preview.Warnings = append(out.Preview.Warnings,
 				"clients of the token server (auth.token) can no longer pull the old name, unless it grants both names in one token")
@@ -75,7 +83,7 @@ func (s renameService) GetRename(ctx context.Context, req *adminv1.GetRenameRequ
 			out.Rename = v.showRename(last)
 		}
 		alias, err := v.Alias(name)
-		if alias != nil && (v.rights.Allows(policy.List, name) || v.rights.Allows(policy.Pull, alias.GetTarget())) {
+		if v.isAlias(name) {
 			out.Alias = v.showAlias(alias)
 		}
 		if err != nil || !v.rights.Allows(policy.Pull, name) {
@@ -119,6 +127,26 @@ func (v callerView) explainAlias(repository string, err error) error {
 		return fmt.Errorf("%w; %s was renamed to %s", err, repository, current)
 	}
 	return err
+}
+
+// isAlias reports whether a name is an alias, and the caller may know that.
+func (v callerView) isAlias(name string) bool {
+	current := v.Access().Resolve(name)
+	return current != name && (v.rights.Allows(policy.List, name) || v.rights.Allows(policy.Pull, current))
+}
+
+// checkAliasAccess is CheckAccess for an alias. It names no rule, because that could reveal the new name.
+func (v callerView) checkAliasAccess(out *adminv1.CheckAccessResponse, rights policy.Rights, access policy.Access) error {
+	if access.Verb == verbMove {
+		access.Verb = policy.Push
+	}
+	out.Warnings = append(out.Warnings, v.aliasWarning(access.Repository))
+	if err := v.Access().JudgeAlias(rights, access); err != nil {
+		out.Reason = err.Error()
+		return unlessDenial(err)
+	}
+	out.Allowed, out.Reason = true, fmt.Sprintf("%s may %s %s", rights.Subject(), access.Verb, access.Repository)
+	return nil
 }
 
 // ifPullable returns the name of a repository if the caller may pull from it, and otherwise "".

@@ -34,6 +34,8 @@ type pass struct {
 	reverted *metav1.Stamp
 	// waiting counts the vulnerabilities without an issue key, and unconfirmed those of them whose creation was attempted.
 	waiting, unconfirmed int
+	// taken holds the labels that are not derived from the current name of their repository.
+	taken map[string]bool
 	// dropped is the error of the last comment that was dropped.
 	dropped error
 }
@@ -118,7 +120,7 @@ func (p *pass) plan(ctx context.Context, rest func() error) error {
 		if attempts < meta.MaxTicketsPerHour { // more are not counted
 			p.budget = p.cfg.PerHour - attempts + len(p.rejectedAt)
 		}
-		return cmp.Or(err, p.checkActive(v))
+		return cmp.Or(err, p.checkActive(v), p.findTakenLabels(v))
 	})
 	more := p.active
 	for repository := ""; more && err == nil; {
@@ -170,7 +172,7 @@ func (p *pass) planRepository(v *meta.View, repository string, rest func() error
 		delete(exposures, id)
 	}
 	for id, e := range exposures {
-		p.tasks = append(p.tasks, task{ticket: &metav1.Ticket{Repository: repository, Vulnerability: id, Site: p.cfg.URL}, exposure: e})
+		p.tasks = append(p.tasks, task{ticket: p.newTicket(repository, id), exposure: e})
 	}
 	p.waiting += len(exposures)
 	return nil
@@ -187,6 +189,8 @@ func (p *pass) planTicket(t task, covered, gone bool) {
 	outdated := updated.GetIndex() < p.reverted.GetIndex() && time.Duration(p.reverted.GetWallTime()-updated.GetWallTime()) >= indexDelay
 	t.mayBeResolved = resolving || outdated
 	switch {
+	case p.sharesIssue(t.ticket): // the next comparison creates its own
+		t.action = actionForget
 	case gone && t.recent: // a ticket is kept until the search can find its issue (JIRA-1)
 		return
 	case gone && covered && site == p.cfg.URL:

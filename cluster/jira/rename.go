@@ -3,6 +3,7 @@ package jira
 import (
 	"cmp"
 	"context"
+	"fmt"
 
 	"google.golang.org/protobuf/proto"
 
@@ -41,4 +42,27 @@ func (p *pass) move(ctx context.Context, old *metav1.Ticket, current string) err
 		return err
 	}
 	return p.put(ctx, &metav1.PutTicket{Ticket: old, Delete: true})
+}
+
+func (p *pass) findTakenLabels(v *meta.View) error {
+	p.taken = map[string]bool{}
+	return v.Tickets().Each(func(t *metav1.Ticket) {
+		if t.GetOpenedAs() != "" {
+			p.taken[p.label(t)] = true
+		}
+	})
+}
+
+// newTicket returns a ticket whose label no renamed repository uses. If the name was reused, it numbers the name.
+func (p *pass) newTicket(repository, vulnerability string) *metav1.Ticket {
+	t := &metav1.Ticket{Repository: repository, Vulnerability: vulnerability, Site: p.cfg.URL}
+	for n := 2; p.taken[p.label(t)]; n++ {
+		t.OpenedAs = fmt.Sprintf("%s#%d", repository, n)
+	}
+	return t
+}
+
+// sharesIssue reports whether a ticket has the issue of a renamed repository, as an earlier release could store it.
+func (p *pass) sharesIssue(t *metav1.Ticket) bool {
+	return t.GetOpenedAs() == "" && p.taken[p.label(t)]
 }

@@ -33,3 +33,25 @@ func TestARenamedRepositoryKeepsItsIssue(t *testing.T) {
 		})
 	}
 }
+
+// The alias is deleted before or after a comparison has moved the ticket.
+func TestAReusedNameGetsItsOwnIssue(t *testing.T) {
+	for _, compared := range []bool{false, true} {
+		withHarness(t, func(w *harness) {
+			const issue = "CVE-1 (high) in m/x"
+			w.scanned("m/x", "v", "A", "CVE-1/HIGH")
+			w.lead(15)
+			w.rename("m/x", "a/x")
+			if compared {
+				w.lead(15)
+			}
+			w.do(`remove_alias {name: "m/x"}`)
+			w.scanned("m/x", "v", "B", "CVE-1/HIGH")
+			w.lead(15)
+			w.want(issue, issue)
+			w.scanned("m/x", "v", "C")
+			w.lead(15)
+			w.want(issue, issue+", gone")
+		})
+	}
+}

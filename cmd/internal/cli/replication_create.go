@@ -98,6 +98,7 @@ func newReplicationCreate(a *app) *cobra.Command {
 			if err != nil {
 				return err
 			}
+			verb.Warn(cmd.ErrOrStderr(), res.GetWarnings())
 			verb.WarnOfProject(cmd.ErrOrStderr(), req.GetRule().GetRepositories())
 			next := "it starts by copying all existing tags: see `pontoon replication show %[1]s`"
 			switch {

@@ -62,6 +62,7 @@ func newWebhookCreate(a *app) *cobra.Command {
 				return err
 			}
 			req.Name = cmp.Or(res.GetName(), req.GetName())
+			verb.Warn(cmd.ErrOrStderr(), res.GetWarnings())
 			warnOfSingleRepository(cmd.ErrOrStderr(), req.GetName(), req.GetRepositories())
 			warnOfUnsentActions(cmd.ErrOrStderr(), req.GetName(), req.GetRepositories(), req.GetActions())
 			return a.showf(res, "created webhook %s for %s; try it with `pontoon webhook test %[1]s`", req.GetName(), req.GetRepositories())

@@ -4833,6 +4833,9 @@ components:
         route:
           type: string
           description: A human-readable description of the source and the target.
+        warnings:
+          type: array
+          items: {type: string}
     pontoon.admin.v1.CreateProjectRequest:
       type: object
       properties:
@@ -4963,6 +4966,9 @@ components:
         options:
           allOf: [{$ref: '#/components/schemas/pontoon.admin.v1.WebhookOptions'}]
           description: The options of the request. A node of an earlier release ignores them and omits this field.
+        warnings:
+          type: array
+          items: {type: string}
     pontoon.admin.v1.CredentialOutcome:
       type: object
       description: CredentialOutcome is the effect of an import on one credential.
@@ -9405,6 +9411,9 @@ components:
         dryRun:
           type: boolean
           description: If true, the response has a preview, and nothing is changed.
+        merge:
+          type: boolean
+          description: Allows an existing repository with the new name. It keeps its tags, and gets the content that it lacks. Needs command version 12.
         newName:
           type: string
         repository:
@@ -10435,6 +10444,9 @@ components:
           $ref: '#/components/schemas/pontoon.admin.v1.Exemption'
         pulls:
           $ref: '#/components/schemas/pontoon.admin.v1.PullComparison'
+        warnings:
+          type: array
+          items: {type: string}
     pontoon.admin.v1.SetFreezeRequest:
       type: object
       properties:

@@ -169,6 +169,7 @@ func removeRepo(s *Site, p *Prediction, op Op) {
 		r.release(func(Former) bool { return op.Mode == "permanent" })
 		s.Deleted[op.Repo] = append(s.Deleted[op.Repo], r)
 		delete(s.Repos, op.Repo)
+		s.endAliases(op.Repo, r)
 		if r.Cached != nil {
 			clear(r.Cached.Served)
 		}

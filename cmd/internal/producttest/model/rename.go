@@ -47,7 +47,9 @@ func renamesFeature() Feature {
 		SkipProbe: func(s *Site, op Op) bool { // the inventory of the new name must come first
 			return len(s.leftovers[s.Aliases[op.Repo]]) > 0
 		},
-		Intercept: interceptForAlias,
+		Intercept:     interceptForAlias,
+		Settle:        releaseProtections,
+		DeleteProject: forgetFormerNames,
 		CheckWrite: func(s *Site, p *Prediction, w Write) {
 			s.checkNotAlias(p, w.Repo)
 			if s.repo(w.Repo).Tags[w.Tag].Image != w.Image {
@@ -56,7 +58,7 @@ func renamesFeature() Feature {
 		},
 		Written: func(s *Site, w Write) {
 			for _, alias := range s.aliasesOf(w.Repo) {
-				if w.Tag != "" && s.immutable("", alias, w.Tag) {
+				if w.Tag != "" && s.immutableAs("", w.Repo, alias, w.Tag) {
 					s.Inherited[inheritedKey(w.Repo, w.Tag, alias)], s.Tombstones[alias+":"+w.Tag] = w.Image, w.Image
 				}
 			}
@@ -94,7 +96,11 @@ func (s *Site) checkNotAlias(p *Prediction, repo string) {
 // checkInherited predicts an error if a tag that is immutable under a former name would get other content.
 func (s *Site) checkInherited(p *Prediction, user, repo, tag, image string) {
 	for _, former := range Repos {
-		if old := s.Inherited[inheritedKey(repo, tag, former)]; old != "" && old != image && s.immutable(user, former, tag) {
+		old := s.Inherited[inheritedKey(repo, tag, former)]
+		if s.Aliases[former] == repo { // clients have seen the tags that a restore from a backup has lost
+			old = cmp.Or(old, s.Tombstones[former+":"+tag])
+		}
+		if old != "" && old != image && s.immutableAs(user, repo, former, tag) {
 			p.Refuse(TagProtection, Refused)
 		}
 	}
@@ -197,6 +203,11 @@ func (s *Site) checkMovedContent(p *Prediction, op Op) {
 	for _, image := range keys(r.Manifests) {
 		s.touch("renames", from, image)
 		writes = append(writes, Write{Repo: to, Image: image})
+		for _, rule := range s.policyRules(to, "") {
+			if rule.RefusePulls && r.standsAlone(image) {
+				s.checkMovedImage(p, op, rule, image)
+			}
+		}
 	}
 	for _, tag := range keys(r.Tags) {
 		image := r.Tags[tag].Image
@@ -204,24 +215,7 @@ func (s *Site) checkMovedContent(p *Prediction, op Op) {
 		s.checkMove(p, "", to, tag, image)
 		s.checkInherited(p, "", to, tag, image)
 		for _, rule := range s.policyRules(to, tag) {
-			c := s.evaluate(rule, to, image, keys(r.Manifests))
-			if rule.Key != "" {
-				c = max(c, s.evaluate(rule, from, image, keys(r.Manifests))) // the revocations of both names apply
-			} else if s.scanBlocksTag(rule, to, image) {
-				c = unmet
-			}
-			if match(rule.Repos, from) { // an existing violation does not block
-				if c == unmet && s.gainsRevocation(from, to) {
-					p.Tolerate(Refused) // unless a revocation causes it
-				}
-				switch s.evaluate(rule, from, image, keys(r.Manifests)) {
-				case unmet:
-					c = met
-				case undecided:
-					c = min(c, undecided)
-				}
-			}
-			p.require(c, PolicyOnTag)
+			s.checkMovedImage(p, op, rule, image)
 		}
 	}
 	switch {
@@ -233,11 +227,41 @@ func (s *Site) checkMovedContent(p *Prediction, op Op) {
 	}
 }
 
+// checkMovedImage evaluates a rule of the new name for an image.
+func (s *Site) checkMovedImage(p *Prediction, op Op, rule PolicyRule, image string) {
+	from, to, r := op.From, op.Repo, s.repo(op.From)
+	c := s.evaluate(rule, to, image, keys(r.Manifests))
+	if rule.Key != "" {
+		c = max(c, s.evaluate(rule, from, image, keys(r.Manifests))) // the revocations of both names apply
+	} else if s.scanBlocksTag(rule, to, image) {
+		c = unmet
+	}
+	if match(rule.Repos, from) { // an existing violation does not block
+		if c == unmet && s.gainsRevocation(from, to) {
+			p.Tolerate(Refused) // unless a revocation causes it
+		}
+		switch s.evaluate(rule, from, image, keys(r.Manifests)) {
+		case unmet:
+			c = met
+		case undecided:
+			c = min(c, undecided)
+		}
+	}
+	p.require(c, PolicyOnTag)
+}
+
+// standsAlone reports whether a manifest is an image that no tag or index names.
+func (r *Repo) standsAlone(image string) bool {
+	tagged := slices.ContainsFunc(keys(r.Tags), func(tag string) bool { return r.Tags[tag].Image == image })
+	listed := slices.ContainsFunc(keys(r.Manifests), func(index string) bool { return slices.Contains(Images[index].Children, image) })
+	return slices.Contains(Taggable, image) && !tagged && !listed
+}
+
 // gainsRevocation reports whether a revocation applies only under the new name.
 func (s *Site) gainsRevocation(from, to string) bool {
 	return slices.ContainsFunc(keys(s.Revocations), func(key string) bool {
-		pattern, _, _ := strings.Cut(key, " ")
-		return match(pattern, to) && !match(pattern, from)
+		pattern, name, _ := strings.Cut(key, " ")
+		return match(pattern, to) && !s.revoked([]string{name}, from)
 	})
 }
 
@@ -245,6 +269,9 @@ func (s *Site) gainsRevocation(from, to string) bool {
 func (s *Site) move(from, to string) {
 	r := s.Repos[from]
 	s.moveProtections(from, to)
+	s.bringProtections(from, to)
+	s.copyRevocations(maps.Clone(s.Revocations), from, to)
+	r.Renames = append(r.Renames, Renamed{from, s.world.Now})
 	s.Repos[to] = r
 	delete(s.Repos, from)
 	for _, alias := range append(s.aliasesOf(from), from) {

@@ -1,6 +1,8 @@
 package model
 
-import "time"
+import (
+	"time"
+)
 
 // Content is the state that a restore from a backup takes from the chosen point in time.
 type Content struct {
@@ -16,6 +18,8 @@ type Content struct {
 	ScanMayFail map[string]bool
 	Aliases     map[string]string // the current name of each old name
 	Inherited   map[string]string // by inheritedKey: the image of a tag that is immutable under a former name
+	// Brought has the protections that each name has got from renames, by "NAME FORMER RULE TIME". Repos is the former name.
+	Brought map[string]Protection
 }
 
 func newContent() Content {
@@ -23,7 +27,7 @@ func newContent() Content {
 		Repos: map[string]*Repo{}, Deleted: map[string][]*Repo{}, Freezes: map[string]Freeze{},
 		Quotas: map[string]Quota{}, Retention: map[string]RetentionRule{},
 		Caches: map[string]*Cache{}, Mirrors: map[string]*Mirror{}, Scanned: map[string]bool{}, ScanMayFail: map[string]bool{},
-		Aliases: map[string]string{}, Inherited: map[string]string{},
+		Aliases: map[string]string{}, Inherited: map[string]string{}, Brought: map[string]Protection{},
 	}
 }
 
@@ -39,6 +43,9 @@ type Repo struct {
 	// A deleted repository has the time of its deletion, its deadline in the trash, and the rules at its deletion.
 	Ended, Until time.Duration
 	Rules        map[string]Rule
+	Aliases      []string // the aliases that ended with it
+
+	Renames []Renamed // oldest first
 }
 
 // Tag is the current value of a tag.

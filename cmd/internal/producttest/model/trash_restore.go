@@ -1,6 +1,8 @@
 package model
 
-import "slices"
+import (
+	"slices"
+)
 
 // latest returns the newest selected value of each tag, and of each manifest that had no tag.
 func (r *Repo) latest(selected func(Former) bool) (values []Former) {
@@ -158,6 +160,9 @@ func restoreRepo(s *Site, p *Prediction, op Op) {
 	nameFree := !exists && s.Aliases[op.Repo] == ""
 	mixes := s.isCache(op.Repo) && from.Cached == nil
 	if nameFree && !s.frozen(op.Repo) && !mixes && slices.ContainsFunc(values, func(f Former) bool { return f.Held }) {
-		p.Attempt = func() { s.Repos[op.Repo], s.Deleted[op.Repo] = from, deleted[:len(deleted)-1] }
+		p.Attempt = func() {
+			s.Repos[op.Repo], s.Deleted[op.Repo] = from, deleted[:len(deleted)-1]
+			s.restoreAliases(op.Repo, from)
+		}
 	}
 }

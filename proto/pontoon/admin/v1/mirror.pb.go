@@ -214,7 +214,8 @@ type CreateMirrorResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	// A human-readable description of the source and the target.
-	Route         string `protobuf:"bytes,2,opt,name=route,proto3" json:"route,omitempty"`
+	Route         string   `protobuf:"bytes,2,opt,name=route,proto3" json:"route,omitempty"`
+	Warnings      []string `protobuf:"bytes,3,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -261,6 +262,13 @@ func (x *CreateMirrorResponse) GetRoute() string {
 		return x.Route
 	}
 	return ""
+}
+
+func (x *CreateMirrorResponse) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
 }
 
 type ListMirrorsRequest struct {
@@ -1188,10 +1196,11 @@ const file_pontoon_admin_v1_mirror_proto_rawDesc = "" +
 	"\x13CreateMirrorRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12/\n" +
 	"\x04rule\x18\x02 \x01(\v2\x1b.pontoon.meta.v1.MirrorRuleR\x04rule\x12\x16\n" +
-	"\x06paused\x18\x03 \x01(\bR\x06paused\"@\n" +
+	"\x06paused\x18\x03 \x01(\bR\x06paused\"\\\n" +
 	"\x14CreateMirrorResponse\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
-	"\x05route\x18\x02 \x01(\tR\x05route\"B\n" +
+	"\x05route\x18\x02 \x01(\tR\x05route\x12\x1a\n" +
+	"\bwarnings\x18\x03 \x03(\tR\bwarnings\"B\n" +
 	"\x12ListMirrorsRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
 	"\aproject\x18\x02 \x01(\tR\aproject\"I\n" +

@@ -1944,6 +1944,7 @@ type SetExemptionResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Exemption     *Exemption             `protobuf:"bytes,1,opt,name=exemption,proto3" json:"exemption,omitempty"`
 	Pulls         *PullComparison        `protobuf:"bytes,2,opt,name=pulls,proto3" json:"pulls,omitempty"`
+	Warnings      []string               `protobuf:"bytes,3,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1988,6 +1989,13 @@ func (x *SetExemptionResponse) GetExemption() *Exemption {
 func (x *SetExemptionResponse) GetPulls() *PullComparison {
 	if x != nil {
 		return x.Pulls
+	}
+	return nil
+}
+
+func (x *SetExemptionResponse) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
 	}
 	return nil
 }
@@ -2270,10 +2278,11 @@ const file_pontoon_admin_v1_verdict_proto_rawDesc = "" +
 	"\vrevocations\x18\x02 \x03(\v2\x1c.pontoon.admin.v1.RevocationR\vrevocations\"i\n" +
 	"\x13SetExemptionRequest\x129\n" +
 	"\texemption\x18\x01 \x01(\v2\x1b.pontoon.admin.v1.ExemptionR\texemption\x12\x17\n" +
-	"\adry_run\x18\x02 \x01(\bR\x06dryRun\"\x89\x01\n" +
+	"\adry_run\x18\x02 \x01(\bR\x06dryRun\"\xa5\x01\n" +
 	"\x14SetExemptionResponse\x129\n" +
 	"\texemption\x18\x01 \x01(\v2\x1b.pontoon.admin.v1.ExemptionR\texemption\x126\n" +
-	"\x05pulls\x18\x02 \x01(\v2 .pontoon.admin.v1.PullComparisonR\x05pulls\"h\n" +
+	"\x05pulls\x18\x02 \x01(\v2 .pontoon.admin.v1.PullComparisonR\x05pulls\x12\x1a\n" +
+	"\bwarnings\x18\x03 \x03(\tR\bwarnings\"h\n" +
 	"\x14SetRevocationRequest\x12<\n" +
 	"\n" +
 	"revocation\x18\x01 \x01(\v2\x1c.pontoon.admin.v1.RevocationR\n" +

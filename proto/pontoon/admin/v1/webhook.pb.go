@@ -392,6 +392,7 @@ type CreateWebhookResponse struct {
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	// The options of the request. A node of an earlier release ignores them and omits this field.
 	Options       *WebhookOptions `protobuf:"bytes,2,opt,name=options,proto3" json:"options,omitempty"`
+	Warnings      []string        `protobuf:"bytes,3,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -436,6 +437,13 @@ func (x *CreateWebhookResponse) GetName() string {
 func (x *CreateWebhookResponse) GetOptions() *WebhookOptions {
 	if x != nil {
 		return x.Options
+	}
+	return nil
+}
+
+func (x *CreateWebhookResponse) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
 	}
 	return nil
 }
@@ -1208,10 +1216,11 @@ const file_pontoon_admin_v1_webhook_proto_rawDesc = "" +
 	"\rWebhookTarget\x12\x10\n" +
 	"\x03url\x18\x01 \x01(\tR\x03url\x12\x16\n" +
 	"\x06secret\x18\x02 \x01(\tR\x06secret\x12\x18\n" +
-	"\aheaders\x18\x03 \x03(\tR\aheaders\"g\n" +
+	"\aheaders\x18\x03 \x03(\tR\aheaders\"\x83\x01\n" +
 	"\x15CreateWebhookResponse\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12:\n" +
-	"\aoptions\x18\x02 \x01(\v2 .pontoon.admin.v1.WebhookOptionsR\aoptions\"C\n" +
+	"\aoptions\x18\x02 \x01(\v2 .pontoon.admin.v1.WebhookOptionsR\aoptions\x12\x1a\n" +
+	"\bwarnings\x18\x03 \x03(\tR\bwarnings\"C\n" +
 	"\x13ListWebhooksRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
 	"\aproject\x18\x02 \x01(\tR\aproject\"M\n" +

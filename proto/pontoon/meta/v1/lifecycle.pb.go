@@ -379,7 +379,9 @@ type FormerLife struct {
 	// The revision of the access policy at the time of deletion.
 	Policy uint64 `protobuf:"varint,3,opt,name=policy,proto3" json:"policy,omitempty"`
 	// The deadline at which the repository leaves the trash.
-	Until         int64 `protobuf:"varint,4,opt,name=until,proto3" json:"until,omitempty"`
+	Until int64 `protobuf:"varint,4,opt,name=until,proto3" json:"until,omitempty"`
+	// The aliases that ended with the repository. Since version 12.
+	Aliases       []*Alias `protobuf:"bytes,20,rep,name=aliases,proto3" json:"aliases,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -440,6 +442,13 @@ func (x *FormerLife) GetUntil() int64 {
 		return x.Until
 	}
 	return 0
+}
+
+func (x *FormerLife) GetAliases() []*Alias {
+	if x != nil {
+		return x.Aliases
+	}
+	return nil
 }
 
 // Cause is the reason why a command ends tag values. As a row, it records why a manifest is queued for deletion after its
@@ -2028,7 +2037,7 @@ var File_pontoon_meta_v1_lifecycle_proto protoreflect.FileDescriptor
 
 const file_pontoon_meta_v1_lifecycle_proto_rawDesc = "" +
 	"\n" +
-	"\x1fpontoon/meta/v1/lifecycle.proto\x12\x0fpontoon.meta.v1\x1a\x1bpontoon/meta/v1/state.proto\x1a\x1dpontoon/meta/v1/verdict.proto\"\xca\x03\n" +
+	"\x1fpontoon/meta/v1/lifecycle.proto\x12\x0fpontoon.meta.v1\x1a\x1cpontoon/meta/v1/rename.proto\x1a\x1bpontoon/meta/v1/state.proto\x1a\x1dpontoon/meta/v1/verdict.proto\"\xca\x03\n" +
 	"\vFormerValue\x12\x16\n" +
 	"\x06digest\x18\x01 \x01(\fR\x06digest\x12\x1d\n" +
 	"\n" +
@@ -2053,13 +2062,14 @@ const file_pontoon_meta_v1_lifecycle_proto_rawDesc = "" +
 	"\x05blobs\x18\x03 \x03(\fR\x05blobs\x120\n" +
 	"\adropped\x18\x04 \x01(\v2\x16.pontoon.meta.v1.StampR\adropped\x12\x18\n" +
 	"\afetched\x18\x05 \x01(\bR\afetched\x124\n" +
-	"\avouched\x18\x06 \x03(\v2\x1a.pontoon.meta.v1.JudgementR\avouched\"\x9e\x01\n" +
+	"\avouched\x18\x06 \x03(\v2\x1a.pontoon.meta.v1.JudgementR\avouched\"\xd0\x01\n" +
 	"\n" +
 	"FormerLife\x120\n" +
 	"\acreated\x18\x01 \x01(\v2\x16.pontoon.meta.v1.StampR\acreated\x120\n" +
 	"\adeleted\x18\x02 \x01(\v2\x16.pontoon.meta.v1.StampR\adeleted\x12\x16\n" +
 	"\x06policy\x18\x03 \x01(\x04R\x06policy\x12\x14\n" +
-	"\x05until\x18\x04 \x01(\x03R\x05until\"\x8d\x01\n" +
+	"\x05until\x18\x04 \x01(\x03R\x05until\x120\n" +
+	"\aaliases\x18\x14 \x03(\v2\x16.pontoon.meta.v1.AliasR\aaliases\"\x8d\x01\n" +
 	"\x05Cause\x12/\n" +
 	"\x06ending\x18\x01 \x01(\x0e2\x17.pontoon.meta.v1.EndingR\x06ending\x12\x10\n" +
 	"\x03run\x18\x02 \x01(\x04R\x03run\x12\x12\n" +
@@ -2257,6 +2267,7 @@ var file_pontoon_meta_v1_lifecycle_proto_goTypes = []any{
 	(*PushTime)(nil),          // 27: pontoon.meta.v1.PushTime
 	(*Manifest)(nil),          // 28: pontoon.meta.v1.Manifest
 	(*Judgement)(nil),         // 29: pontoon.meta.v1.Judgement
+	(*Alias)(nil),             // 30: pontoon.meta.v1.Alias
 }
 var file_pontoon_meta_v1_lifecycle_proto_depIdxs = []int32{
 	26, // 0: pontoon.meta.v1.FormerValue.since:type_name -> pontoon.meta.v1.Stamp
@@ -2269,26 +2280,27 @@ var file_pontoon_meta_v1_lifecycle_proto_depIdxs = []int32{
 	29, // 7: pontoon.meta.v1.HeldManifest.vouched:type_name -> pontoon.meta.v1.Judgement
 	26, // 8: pontoon.meta.v1.FormerLife.created:type_name -> pontoon.meta.v1.Stamp
 	26, // 9: pontoon.meta.v1.FormerLife.deleted:type_name -> pontoon.meta.v1.Stamp
-	0,  // 10: pontoon.meta.v1.Cause.ending:type_name -> pontoon.meta.v1.Ending
-	7,  // 11: pontoon.meta.v1.RestoreContent.tags:type_name -> pontoon.meta.v1.TagValue
-	12, // 12: pontoon.meta.v1.RetentionPolicy.rules:type_name -> pontoon.meta.v1.RetentionRule
-	26, // 13: pontoon.meta.v1.RetentionState.set:type_name -> pontoon.meta.v1.Stamp
-	26, // 14: pontoon.meta.v1.RetentionState.trusted:type_name -> pontoon.meta.v1.Stamp
-	26, // 15: pontoon.meta.v1.RetentionState.scheduled:type_name -> pontoon.meta.v1.Stamp
-	26, // 16: pontoon.meta.v1.RetentionState.pulls_lost:type_name -> pontoon.meta.v1.Stamp
-	26, // 17: pontoon.meta.v1.Run.begun:type_name -> pontoon.meta.v1.Stamp
-	26, // 18: pontoon.meta.v1.Run.ended:type_name -> pontoon.meta.v1.Stamp
-	26, // 19: pontoon.meta.v1.Run.undone:type_name -> pontoon.meta.v1.Stamp
-	11, // 20: pontoon.meta.v1.SetRetention.policy:type_name -> pontoon.meta.v1.RetentionPolicy
-	14, // 21: pontoon.meta.v1.BeginRun.era:type_name -> pontoon.meta.v1.Era
-	7,  // 22: pontoon.meta.v1.ExpireTags.tags:type_name -> pontoon.meta.v1.TagValue
-	20, // 23: pontoon.meta.v1.SetQuota.quota:type_name -> pontoon.meta.v1.Quota
-	26, // 24: pontoon.meta.v1.Pin.set:type_name -> pontoon.meta.v1.Stamp
-	25, // [25:25] is the sub-list for method output_type
-	25, // [25:25] is the sub-list for method input_type
-	25, // [25:25] is the sub-list for extension type_name
-	25, // [25:25] is the sub-list for extension extendee
-	0,  // [0:25] is the sub-list for field type_name
+	30, // 10: pontoon.meta.v1.FormerLife.aliases:type_name -> pontoon.meta.v1.Alias
+	0,  // 11: pontoon.meta.v1.Cause.ending:type_name -> pontoon.meta.v1.Ending
+	7,  // 12: pontoon.meta.v1.RestoreContent.tags:type_name -> pontoon.meta.v1.TagValue
+	12, // 13: pontoon.meta.v1.RetentionPolicy.rules:type_name -> pontoon.meta.v1.RetentionRule
+	26, // 14: pontoon.meta.v1.RetentionState.set:type_name -> pontoon.meta.v1.Stamp
+	26, // 15: pontoon.meta.v1.RetentionState.trusted:type_name -> pontoon.meta.v1.Stamp
+	26, // 16: pontoon.meta.v1.RetentionState.scheduled:type_name -> pontoon.meta.v1.Stamp
+	26, // 17: pontoon.meta.v1.RetentionState.pulls_lost:type_name -> pontoon.meta.v1.Stamp
+	26, // 18: pontoon.meta.v1.Run.begun:type_name -> pontoon.meta.v1.Stamp
+	26, // 19: pontoon.meta.v1.Run.ended:type_name -> pontoon.meta.v1.Stamp
+	26, // 20: pontoon.meta.v1.Run.undone:type_name -> pontoon.meta.v1.Stamp
+	11, // 21: pontoon.meta.v1.SetRetention.policy:type_name -> pontoon.meta.v1.RetentionPolicy
+	14, // 22: pontoon.meta.v1.BeginRun.era:type_name -> pontoon.meta.v1.Era
+	7,  // 23: pontoon.meta.v1.ExpireTags.tags:type_name -> pontoon.meta.v1.TagValue
+	20, // 24: pontoon.meta.v1.SetQuota.quota:type_name -> pontoon.meta.v1.Quota
+	26, // 25: pontoon.meta.v1.Pin.set:type_name -> pontoon.meta.v1.Stamp
+	26, // [26:26] is the sub-list for method output_type
+	26, // [26:26] is the sub-list for method input_type
+	26, // [26:26] is the sub-list for extension type_name
+	26, // [26:26] is the sub-list for extension extendee
+	0,  // [0:26] is the sub-list for field type_name
 }
 
 func init() { file_pontoon_meta_v1_lifecycle_proto_init() }
@@ -2296,6 +2308,7 @@ func file_pontoon_meta_v1_lifecycle_proto_init() {
 	if File_pontoon_meta_v1_lifecycle_proto != nil {
 		return
 	}
+	file_pontoon_meta_v1_rename_proto_init()
 	file_pontoon_meta_v1_state_proto_init()
 	file_pontoon_meta_v1_verdict_proto_init()
 	file_pontoon_meta_v1_lifecycle_proto_msgTypes[10].OneofWrappers = []any{}

@@ -87,7 +87,9 @@ type StartRename struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	From  string                 `protobuf:"bytes,1,opt,name=from,proto3" json:"from,omitempty"`
 	// The new name.
-	Repository    string `protobuf:"bytes,2,opt,name=repository,proto3" json:"repository,omitempty"`
+	Repository string `protobuf:"bytes,2,opt,name=repository,proto3" json:"repository,omitempty"`
+	// Allows an existing repository with the new name, which gets the content that it lacks. Since version 12.
+	Merge         bool `protobuf:"varint,3,opt,name=merge,proto3" json:"merge,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -134,6 +136,13 @@ func (x *StartRename) GetRepository() string {
 		return x.Repository
 	}
 	return ""
+}
+
+func (x *StartRename) GetMerge() bool {
+	if x != nil {
+		return x.Merge
+	}
+	return false
 }
 
 // ContinueRename applies the next step of a rename. The result has more if another step can follow at once.
@@ -328,7 +337,9 @@ type Rename struct {
 	// The key at which the next step starts.
 	Next []byte `protobuf:"bytes,11,opt,name=next,proto3" json:"next,omitempty"`
 	// The patterns that the user administered at the start.
-	Authority     []string `protobuf:"bytes,12,rep,name=authority,proto3" json:"authority,omitempty"`
+	Authority []string `protobuf:"bytes,12,rep,name=authority,proto3" json:"authority,omitempty"`
+	// The new name existed at the start. It is never hidden, and undoing deletes nothing. Since version 12.
+	Merge         bool `protobuf:"varint,13,opt,name=merge,proto3" json:"merge,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -447,6 +458,13 @@ func (x *Rename) GetAuthority() []string {
 	return nil
 }
 
+func (x *Rename) GetMerge() bool {
+	if x != nil {
+		return x.Merge
+	}
+	return false
+}
+
 // Alias is a former name of a repository.
 type Alias struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -528,8 +546,10 @@ func (x *Alias) GetPulls() int64 {
 
 // FormerNames exists for each name that a repository was renamed to.
 type FormerNames struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Aliases       []string               `protobuf:"bytes,1,rep,name=aliases,proto3" json:"aliases,omitempty"`
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Aliases []string               `protobuf:"bytes,1,rep,name=aliases,proto3" json:"aliases,omitempty"`
+	// The protections against moves that applied at the renames. Each has one former name as its pattern. Since version 12.
+	Protections   []*Protection `protobuf:"bytes,2,rep,name=protections,proto3" json:"protections,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -567,6 +587,13 @@ func (*FormerNames) Descriptor() ([]byte, []int) {
 func (x *FormerNames) GetAliases() []string {
 	if x != nil {
 		return x.Aliases
+	}
+	return nil
+}
+
+func (x *FormerNames) GetProtections() []*Protection {
+	if x != nil {
+		return x.Protections
 	}
 	return nil
 }
@@ -637,12 +664,13 @@ var File_pontoon_meta_v1_rename_proto protoreflect.FileDescriptor
 
 const file_pontoon_meta_v1_rename_proto_rawDesc = "" +
 	"\n" +
-	"\x1cpontoon/meta/v1/rename.proto\x12\x0fpontoon.meta.v1\x1a\x1bpontoon/meta/v1/state.proto\"A\n" +
+	"\x1cpontoon/meta/v1/rename.proto\x12\x0fpontoon.meta.v1\x1a\x1cpontoon/meta/v1/access.proto\x1a\x1bpontoon/meta/v1/state.proto\"W\n" +
 	"\vStartRename\x12\x12\n" +
 	"\x04from\x18\x01 \x01(\tR\x04from\x12\x1e\n" +
 	"\n" +
 	"repository\x18\x02 \x01(\tR\n" +
-	"repository\"Z\n" +
+	"repository\x12\x14\n" +
+	"\x05merge\x18\x03 \x01(\bR\x05merge\"Z\n" +
 	"\x0eContinueRename\x12\x12\n" +
 	"\x04from\x18\x01 \x01(\tR\x04from\x12\x1e\n" +
 	"\n" +
@@ -654,7 +682,7 @@ const file_pontoon_meta_v1_rename_proto_rawDesc = "" +
 	"\astarted\x18\x02 \x01(\x04R\astarted\x12\x18\n" +
 	"\afailure\x18\x03 \x01(\tR\afailure\"!\n" +
 	"\vRemoveAlias\x12\x12\n" +
-	"\x04name\x18\x01 \x01(\tR\x04name\"\xf5\x02\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\"\x8b\x03\n" +
 	"\x06Rename\x12\x12\n" +
 	"\x04from\x18\x01 \x01(\tR\x04from\x12\x0e\n" +
 	"\x02to\x18\x02 \x01(\tR\x02to\x122\n" +
@@ -669,15 +697,17 @@ const file_pontoon_meta_v1_rename_proto_rawDesc = "" +
 	"\x05until\x18\n" +
 	" \x01(\x03R\x05until\x12\x12\n" +
 	"\x04next\x18\v \x01(\fR\x04next\x12\x1c\n" +
-	"\tauthority\x18\f \x03(\tR\tauthority\"\x98\x01\n" +
+	"\tauthority\x18\f \x03(\tR\tauthority\x12\x14\n" +
+	"\x05merge\x18\r \x01(\bR\x05merge\"\x98\x01\n" +
 	"\x05Alias\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06target\x18\x02 \x01(\tR\x06target\x120\n" +
 	"\acreated\x18\x03 \x01(\v2\x16.pontoon.meta.v1.StampR\acreated\x12\x1b\n" +
 	"\tlast_used\x18\x04 \x01(\x03R\blastUsed\x12\x14\n" +
-	"\x05pulls\x18\x05 \x01(\x03R\x05pulls\"'\n" +
+	"\x05pulls\x18\x05 \x01(\x03R\x05pulls\"f\n" +
 	"\vFormerNames\x12\x18\n" +
-	"\aaliases\x18\x01 \x03(\tR\aaliases\"]\n" +
+	"\aaliases\x18\x01 \x03(\tR\aaliases\x12=\n" +
+	"\vprotections\x18\x02 \x03(\v2\x1b.pontoon.meta.v1.ProtectionR\vprotections\"]\n" +
 	"\fInheritedTag\x12\x16\n" +
 	"\x06digest\x18\x01 \x01(\fR\x06digest\x12\x1d\n" +
 	"\n" +
@@ -716,17 +746,19 @@ var file_pontoon_meta_v1_rename_proto_goTypes = []any{
 	(*FormerNames)(nil),    // 7: pontoon.meta.v1.FormerNames
 	(*InheritedTag)(nil),   // 8: pontoon.meta.v1.InheritedTag
 	(*Stamp)(nil),          // 9: pontoon.meta.v1.Stamp
+	(*Protection)(nil),     // 10: pontoon.meta.v1.Protection
 }
 var file_pontoon_meta_v1_rename_proto_depIdxs = []int32{
-	0, // 0: pontoon.meta.v1.Rename.state:type_name -> pontoon.meta.v1.RenameState
-	9, // 1: pontoon.meta.v1.Rename.started:type_name -> pontoon.meta.v1.Stamp
-	9, // 2: pontoon.meta.v1.Rename.decided:type_name -> pontoon.meta.v1.Stamp
-	9, // 3: pontoon.meta.v1.Alias.created:type_name -> pontoon.meta.v1.Stamp
-	4, // [4:4] is the sub-list for method output_type
-	4, // [4:4] is the sub-list for method input_type
-	4, // [4:4] is the sub-list for extension type_name
-	4, // [4:4] is the sub-list for extension extendee
-	0, // [0:4] is the sub-list for field type_name
+	0,  // 0: pontoon.meta.v1.Rename.state:type_name -> pontoon.meta.v1.RenameState
+	9,  // 1: pontoon.meta.v1.Rename.started:type_name -> pontoon.meta.v1.Stamp
+	9,  // 2: pontoon.meta.v1.Rename.decided:type_name -> pontoon.meta.v1.Stamp
+	9,  // 3: pontoon.meta.v1.Alias.created:type_name -> pontoon.meta.v1.Stamp
+	10, // 4: pontoon.meta.v1.FormerNames.protections:type_name -> pontoon.meta.v1.Protection
+	5,  // [5:5] is the sub-list for method output_type
+	5,  // [5:5] is the sub-list for method input_type
+	5,  // [5:5] is the sub-list for extension type_name
+	5,  // [5:5] is the sub-list for extension extendee
+	0,  // [0:5] is the sub-list for field type_name
 }
 
 func init() { file_pontoon_meta_v1_rename_proto_init() }
@@ -734,6 +766,7 @@ func file_pontoon_meta_v1_rename_proto_init() {
 	if File_pontoon_meta_v1_rename_proto != nil {
 		return
 	}
+	file_pontoon_meta_v1_access_proto_init()
 	file_pontoon_meta_v1_state_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{

@@ -34,6 +34,7 @@ type Ticket struct {
 	// Set by Apply.
 	Updated *Stamp `protobuf:"bytes,5,opt,name=updated,proto3" json:"updated,omitempty"`
 	// The name of the repository when the issue was opened, if it has been renamed. Since version 11.
+	// It ends with "#2" or a higher number if a renamed repository had an issue under the same name.
 	OpenedAs      string `protobuf:"bytes,610,opt,name=opened_as,json=openedAs,proto3" json:"opened_as,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

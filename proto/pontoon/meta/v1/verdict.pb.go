@@ -1135,8 +1135,10 @@ type Revocation struct {
 	Reason       string `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"`
 	// Set by Apply. authority is the widest pattern that the author administered. Only an admin of that pattern may delete
 	// the revocation.
-	Set           *Stamp `protobuf:"bytes,5,opt,name=set,proto3" json:"set,omitempty"`
-	Authority     string `protobuf:"bytes,6,opt,name=authority,proto3" json:"authority,omitempty"`
+	Set       *Stamp `protobuf:"bytes,5,opt,name=set,proto3" json:"set,omitempty"`
+	Authority string `protobuf:"bytes,6,opt,name=authority,proto3" json:"authority,omitempty"`
+	// Set by Apply if the revocation was copied to another name of a renamed repository. Since version 12.
+	Inherited     bool `protobuf:"varint,7,opt,name=inherited,proto3" json:"inherited,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1211,6 +1213,13 @@ func (x *Revocation) GetAuthority() string {
 		return x.Authority
 	}
 	return ""
+}
+
+func (x *Revocation) GetInherited() bool {
+	if x != nil {
+		return x.Inherited
+	}
+	return false
 }
 
 // Revocations is the row of all revocations of one signature, image or key.
@@ -2461,7 +2470,7 @@ const file_pontoon_meta_v1_verdict_proto_rawDesc = "" +
 	"\x05asked\x18\x04 \x01(\v2\x16.pontoon.meta.v1.StampR\x05asked\x12\x18\n" +
 	"\aproject\x18\x05 \x01(\tR\aproject\"C\n" +
 	"\x10WantExaminations\x12/\n" +
-	"\x06wanted\x18\x01 \x03(\v2\x17.pontoon.meta.v1.WantedR\x06wanted\"\xce\x01\n" +
+	"\x06wanted\x18\x01 \x03(\v2\x17.pontoon.meta.v1.WantedR\x06wanted\"\xec\x01\n" +
 	"\n" +
 	"Revocation\x12,\n" +
 	"\x04what\x18\x01 \x01(\x0e2\x18.pontoon.meta.v1.RevokedR\x04what\x12\x0e\n" +
@@ -2469,7 +2478,8 @@ const file_pontoon_meta_v1_verdict_proto_rawDesc = "" +
 	"\frepositories\x18\x03 \x01(\tR\frepositories\x12\x16\n" +
 	"\x06reason\x18\x04 \x01(\tR\x06reason\x12(\n" +
 	"\x03set\x18\x05 \x01(\v2\x16.pontoon.meta.v1.StampR\x03set\x12\x1c\n" +
-	"\tauthority\x18\x06 \x01(\tR\tauthority\"L\n" +
+	"\tauthority\x18\x06 \x01(\tR\tauthority\x12\x1c\n" +
+	"\tinherited\x18\a \x01(\bR\tinherited\"L\n" +
 	"\vRevocations\x12=\n" +
 	"\vrevocations\x18\x01 \x03(\v2\x1b.pontoon.meta.v1.RevocationR\vrevocations\"`\n" +
 	"\rSetRevocation\x12;\n" +
