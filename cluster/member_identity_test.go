@@ -11,6 +11,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"google.golang.org/protobuf/proto"
 
@@ -58,8 +59,9 @@ func (l *logBuffer) count() int {
 func TestJoinNeedsClusterIDIfTwoAreDiscovered(t *testing.T) {
 	t.Parallel()
 	simulated(t, func(t testing.TB) {
-		one, two := start(t, testConfig(t, nil)), start(t, testConfig(t, nil))
+		one := start(t, testConfig(t, nil))
 		awaitVoters(t, []*testNode{one})
+		two := start(t, testConfig(t, nil))
 		awaitVoters(t, []*testNode{two})
 		_, a := one.Addresses()
 		_, b := two.Addresses()
@@ -80,6 +82,10 @@ func TestJoinNeedsClusterIDIfTwoAreDiscovered(t *testing.T) {
 		}
 		named := startJoining(t, one, func(c *Config) { join(c); c.ClusterID = two.ClusterID() })
 		eventually(t, "it joins the one that is named", func() error { return named.Ready(t.Context()) })
+		time.Sleep(time.Minute) // The other cluster's reports arrive.
+		if err := named.Ready(t.Context()); err != nil {
+			t.Errorf("the node has not stayed in the named cluster: %v", err)
+		}
 		if named.ClusterID() != two.ClusterID() || one.raft.isMember(named.id) {
 			t.Errorf("it is of cluster %s", named.ClusterID())
 		}

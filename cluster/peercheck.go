@@ -234,10 +234,14 @@ func (c *peerCheck) electRestore(ctx context.Context, joined []peerReport) error
 // over when the other cluster restarts.
 func (c *peerCheck) checkCluster(ctx context.Context, joined []peerReport) error {
 	self := c.self()
+	oldest := self.oldestServing(joined)
+	if c.cfg.ClusterID == self.ClusterID && oldest.Serving && oldest.ID != self.ID {
+		return nil // The operator has chosen this cluster, so the node stays until the older members yield.
+	}
 	owner, err := c.storeOwner(ctx, self, joined)
 	if err != nil {
 		c.log.Warn("failed to read which of two clusters owns the store", "error", err)
-		if self.oldestServing(joined).Confirmed {
+		if oldest.Confirmed {
 			return nil // Both clusters could yield if only one of them knows the owner. The next report repeats the check.
 		}
 	}
@@ -247,7 +251,7 @@ func (c *peerCheck) checkCluster(ctx context.Context, joined []peerReport) error
 		return errors.Join(yieldedError(self.ClusterID, rival.ClusterID), err)
 	}
 	earlier := c.dir.currentIdentity().YieldedTo
-	chosen := c.cfg.ClusterID == self.ClusterID || len(c.cfg.Join) == 0 || self.oldestServing(joined).Serving
+	chosen := c.cfg.ClusterID == self.ClusterID || len(c.cfg.Join) == 0 || oldest.Serving
 	if earlier != "" && !chosen {
 		return yieldedError(self.ClusterID, earlier)
 	}
