@@ -64,6 +64,28 @@ func TestAnUnreadableCopyInARegionIsReplacedOnce(t *testing.T) {
 	})
 }
 
+func TestAPullReplacesAnUnreadableRegionalCopyOnlyFromAnIntactOne(t *testing.T) {
+	withRegions(t, testTransit, "eu1 us1 ap1", func(t *testing.T, c *testRegions) {
+		c.addAll()
+		l := c.pushTo(10, "eu", "us", "ap")
+		writes := c.regions["ap"].failReads()
+		c.regions["eu"].failReads()
+		c.regions["us"].failReads()
+		if c.pull("ap1", l, 0, l.Size) == nil {
+			t.Fatal("the pull succeeded without a readable copy")
+		}
+		time.Sleep(3 * untilCopied)
+		c.regions["eu"].blobs.Set()
+		c.regions["us"].blobs.Set()
+		c.expectIn("eu us", l)
+		check(t, c.pull("ap1", l, 0, l.Size))
+		time.Sleep(time.Minute)
+		if writes.Load() != 1 {
+			t.Errorf("the layer was written %d times, want 1", writes.Load())
+		}
+	})
+}
+
 // badSector is a store with one unreadable key.
 type badSector struct {
 	blobs.Store

@@ -221,7 +221,7 @@ func (c regionCopies) openFallback(ctx context.Context, offset, length int64) (i
 }
 
 func (c regionCopies) primaryFailed(err error) {
-	if isDamage(err) {
+	if isDamage(err) || blobs.IsUnreadable(err) {
 		c.r.suspect(c.layer, c.stores[0])
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"slices"
 
+	"github.com/pontoon-registry/pontoon/blobs"
 	"github.com/pontoon-registry/pontoon/blobs/paced"
 	"github.com/pontoon-registry/pontoon/meta"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
@@ -48,7 +49,12 @@ func (r *Regions) checkCopy(ctx context.Context, region, key string) error {
 	if err != nil || !l.live || i < 0 {
 		return err
 	}
-	if fault, err := unlimited.Check(ctx, l.holders[i].Blobs, l.Layer); err != nil || fault == paced.Intact {
+	fault, err := unlimited.Check(ctx, l.holders[i].Blobs, l.Layer)
+	replace := fault != paced.Intact
+	if blobs.IsUnreadable(err) { // The copy may become readable again, so it stays unless another is intact.
+		replace, err = l.isInOtherStore(ctx, l.holders[i], unlimited)
+	}
+	if err != nil || !replace {
 		return err
 	}
 	return r.NoteDamaged(ctx, l.holders[i].ID, l.Layer)
