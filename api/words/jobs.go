@@ -12,7 +12,7 @@ import (
 type JobProblem struct {
 	Message, Advice string
 	Jobs, Nodes     []string
-	// Resource and Procedure are set for a cause, which stands for the secondary problems of its resource.
+	// Resource and Procedure are set for a cause, which replaces the secondary problems of its resource.
 	ID, Resource, Procedure string
 	// sources omits the consequences of a cause.
 	sources []problemSource

@@ -11,7 +11,7 @@ import (
 var checkProblems = map[string][]string{
 	"store":        {"store", "store-full", "store-missing", "store-identity", "store-roles"},
 	"same-store":   {"same-store"},
-	"replica":      {"replica", "replica-watch", "deletion-held", "same-store"},
+	"replica":      {"replica", "replica-watch", "deletion-held", "same-store", "outdated"},
 	"stores":       {"imported-stores"},
 	"state":        {"state-comparison"},
 	"audit":        {"audit", "audit-receiver"},

@@ -84,6 +84,8 @@ type term struct {
 	problems map[string]string
 }
 
+const outdatedPrefix = "the cluster is outdated and paused, because "
+
 // checkStartable returns an error if the cluster's state does not allow replication.
 func checkStartable(v *meta.View) error {
 	system, err := v.System()
@@ -91,7 +93,7 @@ func checkStartable(v *meta.View) error {
 		return err
 	}
 	if cause, _ := v.Outdated(); cause != "" {
-		return errors.New("the cluster is outdated and paused, because " + cause)
+		return errors.New(outdatedPrefix + cause)
 	}
 	if system.GetVersion() < meta.ReplicaVersion {
 		return errors.New("replication starts when the upgrade is finalized: see `pontoon cluster finalize`")

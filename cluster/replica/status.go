@@ -71,6 +71,8 @@ func (r *Replica) Notices(s Status, node string) (out []*adminv1.Notice) {
 		origin := &adminv1.ProblemOrigin{Node: node}
 		switch step := slices.Index(marker.Problems, text); {
 		case text == errAhead.Error(): // No job reports it.
+		case strings.HasPrefix(text, outdatedPrefix):
+			origin.Ids = []string{"outdated"}
 		case step > 0: // Only the job's first problem is printed, so further steps keep their own lines.
 		case step == 0:
 			origin.Ids = []string{"replica"}

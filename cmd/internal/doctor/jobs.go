@@ -36,7 +36,7 @@ func (all findings) withJobs(list []*adminv1.JobHealth) (out findings) {
 				merged.Text = p.Message
 			}
 			merged.Text = strings.TrimSuffix(merged.GetText(), ": "+p.Advice) + jobSuffix(p)
-			if p.Procedure != "" && jobLevel(p.Jobs[1:]) == LevelProblem { // The finding also stands for the consequences.
+			if p.Procedure != "" && jobLevel(p.Jobs[1:]) == LevelProblem { // The finding also covers the consequences.
 				merged.Level = LevelProblem
 			}
 			out = append(out, merged)

@@ -47,15 +47,23 @@ func (r *registry) inspectPrimary(ctx context.Context, i int) (p protection.Plac
 func (r *registry) inspectReplica(ctx context.Context, i int) (p protection.Placement, err error) {
 	p.OnDataDisk = r.storeConfig(1 - i).SameFileSystem(r.cfg.Cluster.DataDir)
 	p.WithOtherStore, err = r.sharesStorage(ctx, r.storeConfig(1-i), r.storeConfig(i))
-	p.RulesUnread = err != nil
+	p.RulesUnread = r.comparisonFailed(ctx, err)
 	return r.checkRules(ctx, r.roles.stores[1-i].bucket, p)
 }
 
 // inspectRegion implements Site.Inspect for a regional store.
 func (r *registry) inspectRegion(ctx context.Context, region string) (p protection.Placement, err error) {
 	p.WithOtherStore, err = r.regionSharesStorage(ctx, region)
-	p.RulesUnread = err != nil
+	p.RulesUnread = r.comparisonFailed(ctx, err)
 	return r.checkRules(ctx, r.regionStores[region].bucket, p)
+}
+
+// comparisonFailed logs the error of sharesStorage, and reports whether there is one.
+func (r *registry) comparisonFailed(ctx context.Context, err error) bool {
+	if err != nil && ctx.Err() == nil {
+		r.log.WarnContext(ctx, "failed to check whether two stores share a bucket", "error", err)
+	}
+	return err != nil
 }
 
 // regionSharesStorage reports whether a region's store is in the bucket or file system of another.
