@@ -1,7 +1,6 @@
 package backup
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"path"
@@ -25,19 +24,17 @@ func GuestID(system *metav1.System) string {
 
 func lastElement(life string) string { return life[strings.LastIndexByte(life, '.')+1:] }
 
+// ClusterOf returns the cluster to which a GuestID belongs. It returns any other ID unchanged.
+func ClusterOf(id string) string {
+	clusterID, _, _ := strings.Cut(id, GuestSuffix+"/")
+	return clusterID
+}
+
 // isGuestID reports whether id is a GuestID of a cluster.
 func isGuestID(id, clusterID string) bool { return strings.HasPrefix(id, clusterID+GuestSuffix+"/") }
 
 // IsGuest reports whether ClusterID is a GuestID.
 func (p Place) IsGuest() bool { return strings.Contains(p.ClusterID, "/") }
-
-// GuestFolder returns the folder with all backups of the guest that wrote the snapshot, or "" if no guest did.
-func (s *Snapshot) GuestFolder() string {
-	if s.log == nil || !isGuestID(s.log.clusterID, s.manifest.ClusterID) {
-		return ""
-	}
-	return Prefix + s.log.clusterID + "/"
-}
 
 // recovery returns the parts of a guest's ID.
 func (p Place) recovery() (index uint64, life string) {
@@ -46,74 +43,32 @@ func (p Place) recovery() (index uint64, life string) {
 	return index, life
 }
 
-// Lineage is the backups of a cluster together with those of its guests.
-type Lineage struct {
-	// Snapshots is ordered by incarnation and index. It includes a guest that has taken ownership, or that continues the cluster.
-	Snapshots []Stored
-	// Later lists the IDs of the guests that have run since the cluster's last backup.
-	Later []string
-	// forked is true if one of them lacks entries that were backed up before it.
-	forked bool
+// isIdleGuest reports whether the state is known to have no client change since its recovery.
+func isIdleGuest(v *meta.View, system *metav1.System) bool {
+	clock, _, err := v.Timelines()
+	recovered := system.GetRecovered().GetIndex()
+	return err == nil && meta.IsGuestLife(system.GetLife()) && recovered != 0 && clock.GetChangedIndex() <= recovered
 }
 
-// ListLineage returns the lineage of a cluster. A guest that the cluster has outlived was a drill, and is left out.
-func ListLineage(ctx context.Context, archive blobs.Archive, clusterID string) (l Lineage, err error) {
-	if l.Snapshots, err = List(ctx, archive, clusterID); err != nil {
-		return l, err
-	}
-	guests, err := List(ctx, archive, clusterID+GuestSuffix)
-	if err != nil || len(guests) == 0 {
-		return l, err
-	}
-	slices.SortStableFunc(guests, comparePlaces)
-	near := Position{Index: guests[len(guests)-1].Index}
-	last, err := LastPosition(ctx, archive, clusterID, near)
+// hasClientChanges reports whether a guest's backups may have a client change. Unreadable backups may.
+func hasClientChanges(ctx context.Context, archive blobs.Archive, guestID string) bool {
+	s, err := OpenBucket(ctx, archive, Selector{ClusterID: guestID})
 	if err != nil {
-		return l, err
+		return true
 	}
-	end, seen := last, map[string]bool{}
-	for _, g := range guests {
-		if seen[g.ClusterID] || g.Incarnation <= last.Incarnation {
-			continue
+	defer func() { _ = s.Close() }() // Nothing was written.
+	segments, err := s.log.Segments(ctx)
+	if err != nil || !s.manifest.IdleGuest {
+		return true
+	}
+	return slices.ContainsFunc(segments, func(listed Listed) bool {
+		if listed.Last <= s.manifest.Index {
+			return false
 		}
-		seen[g.ClusterID] = true
-		next, err := LastPosition(ctx, archive, g.ClusterID, near)
-		if err != nil {
-			return l, err
-		}
-		index, life := g.recovery()
-		next.Life = cmp.Or(next.Life, end.Life+"."+life) // A damaged file must fail the restore, and not hide the guest.
-		if max(next.WallTime, meta.LifeWallTime(life)) < last.WallTime {
-			continue
-		}
-		// A recovery adds two entries.
-		continues := index > end.Index+1 && meta.LifeWallTime(life) >= end.WallTime && strings.Contains(next.Life, lastElement(end.Life))
-		l.Later, l.forked = append(l.Later, g.ClusterID), l.forked || !continues
-		end = next
-	}
-	if l.forked {
-		end = last
-	}
-	for _, g := range guests {
-		if _, life := g.recovery(); strings.Contains(end.Life, life) {
-			l.Snapshots = append(l.Snapshots, g)
-		}
-	}
-	slices.SortStableFunc(l.Snapshots, comparePlaces)
-	return l, nil
-}
-
-func comparePlaces(a, b Stored) int {
-	return cmp.Or(cmp.Compare(a.Incarnation, b.Incarnation), cmp.Compare(a.Index, b.Index))
-}
-
-// doubt returns an error if a guest that is not in the lineage may have newer changes.
-func (l Lineage) doubt() error {
-	if !l.forked {
-		return nil
-	}
-	return fmt.Errorf("the cluster was recovered later, as %s: unless that was a drill, "+
-		"run `pontoon backup restore latest --cluster ID` with that ID", strings.Join(l.Later, " and as "))
+		var p Position
+		err := p.readSegment(ctx, s.log, listed)
+		return err != nil || p.ChangedIndex > s.manifest.Index
+	})
 }
 
 // archiveID returns the ID under which the cluster writes backups now.

@@ -21,7 +21,7 @@ func (w *fixture) recoverAsGuest(incarnation uint64, before string) (life string
 }
 
 func (w *fixture) lineage() Lineage {
-	l, err := ListLineage(w.t.Context(), w.store, "c0")
+	l, err := ListLineage(w.t.Context(), w.store, Selector{ClusterID: "c0"})
 	w.check(err)
 	return l
 }
@@ -61,12 +61,46 @@ func TestAGuestThatLacksBackedUpEntriesIsNotRestored(t *testing.T) {
 	withFixture(t, Config{Schedule: "@every 1000h"}, func(w *fixture) {
 		w.plantGuest(999)
 		w.leadWith(crypt.Keys{}, 1, time.Minute)
-		if l := w.lineage(); len(l.Snapshots) != 1 || l.doubt() != nil {
+		if l := w.lineage(); len(l.Snapshots) != 1 || len(l.Undecided) != 1 {
 			t.Errorf("after a drill: %+v", l)
 		}
 		w.plantGuest(3)
-		if l := w.lineage(); len(l.Snapshots) != 1 || l.doubt() == nil {
+		if l := w.lineage(); len(l.Snapshots) != 1 || len(l.Undecided) != 2 {
 			t.Errorf("after the recovery of an old disk: %+v", l)
+		}
+	})
+}
+
+func TestOnlyAGuestWithClientChangesNeedsAChoice(t *testing.T) {
+	withFixture(t, Config{Schedule: "@every 1000h", IsGuest: func() bool { return true }}, func(w *fixture) {
+		w.leadWith(crypt.Keys{}, 1, time.Minute)
+		w.must(&metav1.Command{Kind: &metav1.Command_RaiseVersion{RaiseVersion: &metav1.RaiseVersion{Version: meta.NewestVersion}}})
+		life := w.recoverAsGuest(2, "")
+		expect := func(undecided int) {
+			t.Helper()
+			defer w.lead()()
+			time.Sleep(time.Minute)
+			if l := w.lineage(); len(l.Undecided) != undecided {
+				t.Fatalf("got %+v, expected %d undecided guests", l, undecided)
+			}
+		}
+		expect(0)
+		change := Tick()
+		change.Envelope = &metav1.Envelope{Actor: &metav1.Actor{Method: "password"}}
+		w.must(change)
+		w.write(1000)
+		expect(1)
+		w.recoverAsGuest(3, life+".")
+		expect(2)
+
+		ids := w.lineage().Undecided
+		for i, sel := range []Selector{{ClusterID: "c0", IgnoreGuests: true}, {ClusterID: ids[0]}, {ClusterID: ids[1]}} {
+			l, err := ListLineage(w.t.Context(), w.store, sel)
+			w.check(err)
+			lacksLaterGuest := i == 1
+			if len(l.Snapshots) != i+1 || len(l.Undecided) != 0 || (l.doubt != nil) != lacksLaterGuest {
+				t.Errorf("%+v: got %+v", sel, l)
+			}
 		}
 	})
 }

@@ -30,7 +30,7 @@ func LoadNewest(
 		return &Newest{Loaded: current, Doubt: errors.New("a backup file has no record of changes made after it was saved")}, nil
 	}
 	q := &search{log: s.Log(), current: current, newStore: newStore, progress: progress}
-	found, err := q.newest(ctx)
+	found, err := q.newest(ctx, s)
 	if err = cmp.Or(context.Cause(ctx), err); err != nil {
 		return nil, fmt.Errorf("load the newest state: %w", err)
 	}
@@ -52,14 +52,8 @@ func (l *Loaded) before(incarnation, index uint64) bool {
 
 // newest tries the snapshots from the latest back to the caller's, because an older snapshot and its log can replace a
 // damaged snapshot.
-func (q *search) newest(ctx context.Context) (*Newest, error) {
-	lineage, readErr := ListLineage(ctx, q.log.archive, q.current.Snapshot.ClusterID)
-	doubt := lineage.doubt()
-	isOwn := func(s Stored) bool { return s.ClusterID == q.log.clusterID }
-	if readErr == nil && !slices.ContainsFunc(lineage.Snapshots, isOwn) { // The caller has chosen a guest outside the lineage.
-		lineage, readErr = ListLineage(ctx, q.log.archive, q.log.clusterID)
-		doubt = errors.New("this recovered cluster may lack changes of its original")
-	}
+func (q *search) newest(ctx context.Context, from *Snapshot) (*Newest, error) {
+	lineage, readErr := from.Lineage(ctx)
 	all := lineage.Snapshots
 	for _, s := range slices.Backward(all) {
 		found, err := q.loadFrom(ctx, s.Place)
@@ -70,7 +64,7 @@ func (q *search) newest(ctx context.Context) (*Newest, error) {
 			if last := all[len(all)-1]; found.before(last.Incarnation, last.Index) {
 				found.Doubt = cmp.Or(readErr, found.Doubt)
 			}
-			found.Doubt = cmp.Or(found.Doubt, q.checkLaterIncarnation(ctx, found.Snapshot.Incarnation), doubt)
+			found.Doubt = cmp.Or(found.Doubt, q.checkLaterIncarnation(ctx, found.Snapshot.Incarnation), lineage.doubt)
 			return found, nil
 		}
 		readErr = cmp.Or(readErr, found.Doubt)

@@ -23,6 +23,8 @@ type Selector struct {
 	MaxWallTime int64
 	// Lineage extends ClusterID to the snapshots of ListLineage.
 	Lineage bool
+	// IgnoreGuests omits the guests that have not taken ownership from the lineage.
+	IgnoreGuests bool
 }
 
 // Stored describes a snapshot in an archive from the listing alone, without reading its manifest.
@@ -103,6 +105,7 @@ func OpenBucket(ctx context.Context, archive blobs.Archive, sel Selector) (*Snap
 			return nil, err // Never fall back to an older snapshot silently; it can be selected by name.
 		}
 		if sel.MaxWallTime == 0 || snap.Manifest().WallTime <= sel.MaxWallTime {
+			snap.selector = sel
 			return snap, nil
 		}
 		if err := snap.Close(); err != nil {
@@ -114,7 +117,7 @@ func OpenBucket(ctx context.Context, archive blobs.Archive, sel Selector) (*Snap
 
 func (sel Selector) list(ctx context.Context, archive blobs.Archive) ([]Stored, error) {
 	if sel.Lineage && sel.ClusterID != "" {
-		l, err := ListLineage(ctx, archive, sel.ClusterID)
+		l, err := ListLineage(ctx, archive, sel)
 		return l.Snapshots, err
 	}
 	all, err := List(ctx, archive, sel.ClusterID)

@@ -28,6 +28,7 @@ type Snapshot struct {
 	sha256   []byte
 	size     int64
 	log      *Log
+	selector Selector
 }
 
 // open reads and checks the manifest.

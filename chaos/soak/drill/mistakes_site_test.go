@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -245,8 +246,14 @@ func runCLI(n *harness.Node, command string) (string, error) {
 	cmd := exec.CommandContext(ctx, harness.Binary(n.T), args...)
 	cmd.Env = append(os.Environ(), lowCPU...)
 	out, err := cmd.CombinedOutput()
+	if choices := recoveryChoice.FindAllSubmatch(out, -1); err != nil && len(choices) > 0 { // Rehearsals receive no pushes.
+		return runCLI(n, command+" "+string(choices[len(choices)-1][1]))
+	}
 	if err != nil {
 		err = fmt.Errorf("pontoon %s: %w: %s", command, err, out)
 	}
 	return strings.ReplaceAll(string(out), " --config "+n.ConfigFile, ""), err
 }
+
+// recoveryChoice matches the flag with which a restore keeps the changes of a recovered cluster.
+var recoveryChoice = regexp.MustCompile("`(--cluster [^`]*)` to keep the changes")

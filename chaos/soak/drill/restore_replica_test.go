@@ -129,6 +129,14 @@ func TestARestoreUsesTheReplicasCopyOfADamagedBackup(t *testing.T) {
 	n.MustCLI("backup", "restore", "latest")
 	restored.StartFirst()
 	images.ExpectAll(t, n.Name, harness.NewClient(n.URL()))
+
+	n.Proc.Kill()
+	harness.Must(t, os.RemoveAll(primary.Root+"/pontoon-backup"))
+	restored = d.Sibling("bare", section)
+	n = restored.Nodes[0]
+	expectOutput(t, n, true, "backup restore latest", "uses the replica's copy")
+	restored.StartFirst()
+	images.ExpectAll(t, n.Name, harness.NewClient(n.URL()))
 }
 
 func TestARestoreChecksTheLayersOfAStoreThatIsOlderThanTheReplica(t *testing.T) {

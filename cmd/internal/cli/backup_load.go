@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"strings"
 	"time"
 
 	"github.com/pontoon-registry/pontoon/cluster"
@@ -20,8 +21,10 @@ type snapshotSelection struct {
 	src, to, cluster string
 	// unattended is true in a start script, where nobody can choose among several clusters.
 	unattended bool
-	// anyCopy allows reading a damaged file from the replica or another region. A verification must report it instead.
-	anyCopy bool
+	// forRestore allows reading a damaged file from the replica or another region, and forbids guessing among recovered clusters.
+	forRestore bool
+	// ignoreRecovered is the flag --ignore-recovered.
+	ignoreRecovered bool
 }
 
 // openedSnapshot is an open snapshot, and the point in time up to which its log is replayed.
@@ -46,7 +49,7 @@ func (a *app) openSnapshot(ctx context.Context, c *config.Config, selection snap
 	if err != nil {
 		return nil, withSnapshotExitCode(err)
 	}
-	if selection.anyCopy && isConfiguredSource(selection.src) {
+	if selection.forRestore && isConfiguredSource(selection.src) {
 		source.addCopies(ctx, c)
 	}
 	source.decryptWith(a.warnOfPlain(keys))
@@ -57,10 +60,6 @@ func (a *app) openSnapshot(ctx context.Context, c *config.Config, selection snap
 	if err != nil {
 		return nil, errors.Join(withSnapshotExitCode(err), source.close())
 	}
-	if folder := snap.GuestFolder(); folder != "" {
-		_, _ = fmt.Fprintf(a.err, "warning: this backup is from a recovered cluster that had not taken ownership. "+
-			"If that was a drill, delete %s in the backup location, and start again\n", folder)
-	}
 	if source.selector.Name != "" && selection.to == "" {
 		target.Index = snap.Manifest().Index
 	}
@@ -68,7 +67,30 @@ func (a *app) openSnapshot(ctx context.Context, c *config.Config, selection snap
 	if err := snap.CheckLogKey(ctx, target); err != nil {
 		return nil, errors.Join(err, opened.Close())
 	}
+	if err := a.checkRecoveries(ctx, snap, selection); err != nil {
+		return nil, errors.Join(err, opened.Close())
+	}
 	return opened, nil
+}
+
+// checkRecoveries makes the operator of a restore choose if a recovered cluster with changes may have been a drill. Other commands warn.
+func (a *app) checkRecoveries(ctx context.Context, snap *backup.Snapshot, selection snapshotSelection) error {
+	lineage, err := snap.Lineage(ctx)
+	if err != nil || len(lineage.Undecided) == 0 {
+		return err
+	}
+	const cause = "a recovered cluster has accepted changes without taking ownership, so it may have been a drill"
+	if !selection.forRestore {
+		_, _ = fmt.Fprintf(a.err, "warning: %s: %s\n", cause, strings.Join(lineage.Undecided, ", "))
+		return nil
+	}
+	var choices []string
+	for _, id := range lineage.Undecided {
+		recovered := time.Unix(0, meta.LifeWallTime(id)).UTC().Format(time.RFC3339)
+		choices = append(choices, fmt.Sprintf("`--cluster %s` to keep the changes of the recovery of %s", id, recovered))
+	}
+	return &exitError{exitConflict, fmt.Errorf("%s. Repeat the command with %s, or with `--ignore-recovered` to omit them",
+		cause, strings.Join(choices, ", or with "))}
 }
 
 // Close closes the snapshot and its backup location.

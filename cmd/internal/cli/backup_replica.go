@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -61,6 +62,44 @@ func withReplicaAdvice(c *config.Config, src string, err error) error {
 	return err
 }
 
+// openRestoreSource opens the backup to restore, and returns the configuration of its location. If the owner of the primary store
+// has lost all its backups, it tries the replica, and updates opts.
+func (a *app) openRestoreSource(
+	ctx context.Context, c *config.Config, opts *snapshotRestoreOptions,
+) (*openedSnapshot, *config.Config, error) {
+	source, err := opts.sourceConfig(ctx, c)
+	if err != nil {
+		return nil, nil, err
+	}
+	opts.forRestore = true
+	from, err := a.openSnapshot(ctx, source, opts.snapshotSelection)
+	if !errors.Is(err, errNoBackups) || opts.fromReplica || !hasReplicaCopy(c, opts.src) {
+		return from, source, err
+	}
+	holder := primaryOwner(ctx, c)
+	if holder == "" { // The store may be lost or unmounted, which needs another procedure.
+		return nil, nil, err
+	}
+	opts.fromReplica, opts.cluster = true, cmp.Or(opts.cluster, holder)
+	from, source, replicaErr := a.openRestoreSource(ctx, c, opts)
+	if replicaErr != nil {
+		return nil, nil, fmt.Errorf("%w; in the replica: %w", err, replicaErr)
+	}
+	_, _ = fmt.Fprintln(a.err, "warning: the backup location has no backup, so the restore uses the replica's copy")
+	return from, source, nil
+}
+
+// primaryOwner returns the cluster that owns the primary store, or "" if that is unknown.
+func primaryOwner(ctx context.Context, c *config.Config) string {
+	store, err := server.OpenExistingOfflineStore(ctx, c)
+	if err != nil {
+		return ""
+	}
+	defer func() { _ = store.Close() }() // Nothing was written.
+	holder, _, _ := store.OwnerMark(slog.New(slog.DiscardHandler)).Owner(ctx)
+	return holder
+}
+
 // sourceConfig returns the configuration with which a restore reads the backup.
 func (o snapshotRestoreOptions) sourceConfig(ctx context.Context, c *config.Config) (*config.Config, error) {
 	if !o.fromReplica {
@@ -69,7 +108,7 @@ func (o snapshotRestoreOptions) sourceConfig(ctx context.Context, c *config.Conf
 	if !hasReplicaCopy(c, o.src) || o.cluster == "" {
 		return nil, &usageError{text: "--from-replica requires a replica section, --cluster, and latest or NAME as the source"}
 	}
-	source, err := server.ReplicaAsPrimary(ctx, c, o.cluster)
+	source, err := server.ReplicaAsPrimary(ctx, c, backup.ClusterOf(o.cluster))
 	if err != nil {
 		return nil, fmt.Errorf("open the replica: %w", err)
 	}

@@ -68,6 +68,8 @@ func newBackupRestore(a *app) *cobra.Command {
 		"point in time: a log index, a time (local unless it has a time zone), an age (10m), or latest for the whole log "+
 			"(default: the time of NAME, otherwise latest)")
 	cmd.Flags().StringVar(&opts.cluster, "cluster", "", "`ID` of the cluster, if the location has backups of several clusters")
+	cmd.Flags().BoolVar(&opts.ignoreRecovered, "ignore-recovered", false,
+		"omit the changes of recovered clusters that have not taken ownership, such as drills")
 	cmd.Flags().BoolVar(&opts.ifEmpty, "if-empty", false,
 		"do nothing and exit with code 0 if the data directory contains a node, or a cluster runs at cluster.join")
 	cmd.Flags().BoolVar(&opts.acceptMissing, "accept-missing", false,
@@ -98,12 +100,7 @@ func (a *app) restoreSnapshot(ctx context.Context, opts snapshotRestoreOptions) 
 	if err := cluster.HasState(c.Cluster.DataDir); err != nil {
 		return &exitError{exitConflict, err}
 	}
-	source, err := opts.sourceConfig(ctx, c.Config)
-	if err != nil {
-		return err
-	}
-	opts.anyCopy = true
-	from, err := a.openSnapshot(ctx, source, opts.snapshotSelection) // first, so that nothing is written without the key
+	from, source, err := a.openRestoreSource(ctx, c.Config, &opts) // first, so that nothing is written without the key
 	if err != nil {
 		return err
 	}

@@ -27,6 +27,8 @@ import (
 // latestSource is the SRC that selects the newest snapshot in the configured backup location.
 const latestSource = "latest"
 
+var errNoBackups = fmt.Errorf("%w: there is no complete backup", backup.ErrNoSnapshot)
+
 // splitArchivePath splits a path into the root of a backup location and a selector for the part that starts with
 // pontoon-backup. If there is no such part, it returns the whole path and false.
 func splitArchivePath(p string) (root string, sel backup.Selector, cut bool) {
@@ -70,6 +72,7 @@ func (s *snapshotSource) open(ctx context.Context, selection snapshotSelection, 
 		sel.ClusterID = clusterID
 	}
 	sel.MaxIndex, sel.MaxWallTime, sel.Lineage = to.Index, to.WallTime, true
+	sel.IgnoreGuests = selection.ignoreRecovered
 	marker := s.readReplicaMarker(ctx)
 	if sel.ClusterID == "" && sel.Name == "" {
 		sel.ClusterID = s.currentCluster(ctx, marker)
@@ -95,7 +98,7 @@ func (s *snapshotSource) notFoundError(ctx context.Context, sel backup.Selector,
 	}
 	all = slices.DeleteFunc(all, func(s backup.Stored) bool { return !s.Complete })
 	if len(all) == 0 {
-		return fmt.Errorf("%w: there is no complete backup", backup.ErrNoSnapshot)
+		return errNoBackups
 	}
 	first, err := backup.OpenStored(ctx, s.archive, all[0].Place)
 	if err != nil {

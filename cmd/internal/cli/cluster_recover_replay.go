@@ -140,10 +140,11 @@ func (a *app) replayArchive(ctx context.Context, archive blobs.Archive, r *clust
 	return fmt.Errorf("%w beyond entry %d: %w", cluster.ErrNotReplayed, intact, damage)
 }
 
-// warnOfGuests names the other recoveries that have run since the cluster's last backup.
+// warnOfGuests names the other recoveries that have accepted changes without taking ownership.
 func (a *app) warnOfGuests(ctx context.Context, archive blobs.Archive, system *metav1.System) {
-	lineage, _ := backup.ListLineage(ctx, archive, system.GetClusterId()) // The replay reports an unreadable archive.
-	for _, id := range lineage.Later {
+	sel := backup.Selector{ClusterID: system.GetClusterId()}
+	lineage, _ := backup.ListLineage(ctx, archive, sel) // The replay reports an unreadable archive.
+	for _, id := range lineage.Undecided {
 		if id != backup.GuestID(system) {
 			_, _ = fmt.Fprintf(a.err, "warning: another disk was recovered before, and this recovery omits the changes since. "+
 				"To keep them, move the data directory aside and run `pontoon backup restore latest --cluster %s`\n", id)
