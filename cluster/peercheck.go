@@ -235,9 +235,6 @@ func (c *peerCheck) electRestore(ctx context.Context, joined []peerReport) error
 func (c *peerCheck) checkCluster(ctx context.Context, joined []peerReport) error {
 	self := c.self()
 	oldest := self.oldestServing(joined)
-	if c.cfg.ClusterID == self.ClusterID && oldest.Serving && oldest.ID != self.ID {
-		return nil // The operator has chosen this cluster, so the node stays until the older members yield.
-	}
 	owner, err := c.storeOwner(ctx, self, joined)
 	if err != nil {
 		c.log.Warn("failed to read which of two clusters owns the store", "error", err)
@@ -245,7 +242,11 @@ func (c *peerCheck) checkCluster(ctx context.Context, joined []peerReport) error
 			return nil // Both clusters could yield if only one of them knows the owner. The next report repeats the check.
 		}
 	}
-	if rival, found := self.prevailingRival(joined, owner); found {
+	rival, found := self.prevailingRival(joined, owner)
+	// If only the clusters' ages decide, a node stays with the older members of the cluster that the operator has named.
+	followsOldest := c.cfg.ClusterID == self.ClusterID && oldest.Serving && oldest.ID != self.ID
+	stays := followsOldest && !self.Outdated && owner != rival.ClusterID
+	if found && !stays {
 		c.reporter.rejected.Store(true)
 		_, err := c.dir.updateIdentity(func(i *identity) bool { i.YieldedTo = rival.ClusterID; return true })
 		return errors.Join(yieldedError(self.ClusterID, rival.ClusterID), err)

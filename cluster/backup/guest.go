@@ -43,22 +43,26 @@ func (p Place) recovery() (index uint64, life string) {
 	return index, life
 }
 
-// isIdleGuest reports whether the state is known to have no client change since its recovery.
-func isIdleGuest(v *meta.View, system *metav1.System) bool {
+// idleSince returns Manifest.IdleSince.
+func idleSince(v *meta.View, system *metav1.System) uint64 {
 	clock, _, err := v.Timelines()
 	recovered := system.GetRecovered().GetIndex()
-	return err == nil && meta.IsGuestLife(system.GetLife()) && recovered != 0 && clock.GetChangedIndex() <= recovered
+	if err != nil || recovered == 0 || clock.GetChangedIndex() > recovered {
+		return 0
+	}
+	return clock.GetChangedIndex() + 1
 }
 
-// hasClientChanges reports whether a guest's backups may have a client change. Unreadable backups may.
-func hasClientChanges(ctx context.Context, archive blobs.Archive, guestID string) bool {
+// hasClientChanges reports whether a guest's backups may have a client change after its recovery, or after an index.
+// Unreadable backups may.
+func hasClientChanges(ctx context.Context, archive blobs.Archive, guestID string, after uint64) bool {
 	s, err := OpenBucket(ctx, archive, Selector{ClusterID: guestID})
 	if err != nil {
 		return true
 	}
 	defer func() { _ = s.Close() }() // Nothing was written.
 	segments, err := s.log.Segments(ctx)
-	if err != nil || !s.manifest.IdleGuest {
+	if err != nil || s.manifest.IdleSince == 0 || s.manifest.IdleSince > after+1 {
 		return true
 	}
 	return slices.ContainsFunc(segments, func(listed Listed) bool {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 
@@ -18,7 +19,7 @@ type Lineage struct {
 	// Undecided lists the IDs of the guests that have client changes and have not taken ownership, unless the selector makes a choice.
 	// Only an operator knows whether they were drills.
 	Undecided []string
-	// doubt is set if the chosen guest may lack changes that others have backed up.
+	// doubt is set if the snapshots may lack changes that the owner or a guest has backed up.
 	doubt error
 }
 
@@ -59,13 +60,20 @@ func ListLineage(ctx context.Context, archive blobs.Archive, sel Selector) (l Li
 		return l, nil
 	}
 	slices.SortStableFunc(stored, comparePlaces)
-	owner, guests, err := readEnds(ctx, archive, clusterID, stored)
+	near := Position{Index: stored[len(stored)-1].Index}
+	owner, err := readOwnerEnd(ctx, archive, clusterID, near)
+	if err != nil {
+		return l, err
+	}
+	guests, err := readGuests(ctx, archive, stored, owner, near)
 	if err != nil {
 		return l, err
 	}
 	end := owner
 	chosen := slices.IndexFunc(guests, func(g guest) bool { return g.ClusterID == sel.ClusterID })
 	switch {
+	case chosen >= 0 && sel.IgnoreGuests:
+		return l, errors.New("the selected backup belongs to a recovered cluster, which was to be ignored")
 	case chosen >= 0:
 		end = guests[chosen].end
 		l.Snapshots = slices.DeleteFunc(l.Snapshots, func(s Stored) bool { return s.Incarnation >= end.Incarnation })
@@ -74,7 +82,8 @@ func ListLineage(ctx context.Context, archive blobs.Archive, sel Selector) (l Li
 		}
 	case !sel.IgnoreGuests:
 		end = continuation(owner, guests)
-		l.Undecided = undecidedGuests(ctx, archive, owner, guests)
+		l.Undecided = undecidedGuests(ctx, archive, owner, end, guests)
+		l.doubt = checkGuestsComplete(owner, guests, stored)
 	}
 	for _, s := range stored {
 		if s.isInLife(end.Life) {
@@ -89,12 +98,32 @@ func comparePlaces(a, b Stored) int {
 	return cmp.Or(cmp.Compare(a.Incarnation, b.Incarnation), cmp.Compare(a.Index, b.Index))
 }
 
-// readEnds returns the end of the owner's backups, and the guests that have written the sorted snapshots in stored.
-func readEnds(ctx context.Context, archive blobs.Archive, clusterID string, stored []Stored) (owner Position, guests []guest, err error) {
-	near := Position{Index: stored[len(stored)-1].Index}
-	if owner, err = LastPosition(ctx, archive, clusterID, near); err != nil {
-		return owner, nil, err
+// readOwnerEnd is like LastPosition, but also finds the life if the last log segment is damaged.
+func readOwnerEnd(ctx context.Context, archive blobs.Archive, clusterID string, near Position) (Position, error) {
+	end, err := LastPosition(ctx, archive, clusterID, near)
+	if err != nil || end.Life != "" {
+		return end, err
 	}
+	if s, _ := OpenBucket(ctx, archive, Selector{ClusterID: clusterID}); s != nil { // A restore reports the damage.
+		end.Life = s.manifest.Life
+		return end, s.Close()
+	}
+	return end, nil
+}
+
+// checkGuestsComplete returns an error if a guest that was recovered after the owner's last backup has no complete snapshot.
+func checkGuestsComplete(owner Position, guests []guest, stored []Stored) error {
+	for _, s := range stored {
+		complete := slices.ContainsFunc(guests, func(g guest) bool { return g.ClusterID == s.ClusterID })
+		if !complete && !s.isInLife(owner.Life) && meta.LifeWallTime(s.ClusterID) >= owner.WallTime {
+			return fmt.Errorf("the cluster was recovered later as %s, which has no complete backup", s.ClusterID)
+		}
+	}
+	return nil
+}
+
+// readGuests returns the guests that have written the sorted snapshots in stored.
+func readGuests(ctx context.Context, archive blobs.Archive, stored []Stored, owner, near Position) (guests []guest, _ error) {
 	seen := map[string]bool{}
 	for _, s := range stored {
 		if seen[s.ClusterID] || !s.Complete || s.isInLife(owner.Life) {
@@ -103,13 +132,13 @@ func readEnds(ctx context.Context, archive blobs.Archive, clusterID string, stor
 		seen[s.ClusterID] = true
 		end, err := LastPosition(ctx, archive, s.ClusterID, near)
 		if err != nil {
-			return owner, nil, err
+			return nil, err
 		}
 		_, life := s.recovery()
 		end.Life = cmp.Or(end.Life, owner.Life+"."+life) // A damaged file must fail the restore, and not hide the guest.
 		guests = append(guests, guest{s.Place, end})
 	}
-	return owner, guests, nil
+	return guests, nil
 }
 
 // continuation returns the end of the chain of guests that continues the owner's backups, or else the owner's end.
@@ -124,7 +153,8 @@ func continuation(owner Position, guests []guest) Position {
 }
 
 // undecidedGuests returns the IDs of the guests with client changes, which a guest can also have inherited from another.
-func undecidedGuests(ctx context.Context, archive blobs.Archive, owner Position, guests []guest) (ids []string) {
+// end is the result of continuation.
+func undecidedGuests(ctx context.Context, archive blobs.Archive, owner, end Position, guests []guest) (ids []string) {
 	for _, g := range guests {
 		// An operator who gave the ownership to a later recovery has already chosen.
 		_, life := g.recovery()
@@ -132,7 +162,11 @@ func undecidedGuests(ctx context.Context, archive blobs.Archive, owner Position,
 			continue
 		}
 		inherits := slices.ContainsFunc(ids, func(id string) bool { return Place{ClusterID: id}.isInLife(g.end.Life) })
-		if inherits || hasClientChanges(ctx, archive, g.ClusterID) {
+		shared := owner.Index
+		if g.isInLife(end.Life) { // The changes that only the recovered disk had are restored anyway.
+			shared = g.end.Index
+		}
+		if inherits || hasClientChanges(ctx, archive, g.ClusterID, shared) {
 			ids = append(ids, g.ClusterID)
 		}
 	}
@@ -147,4 +181,20 @@ func (s *Snapshot) Lineage(ctx context.Context) (Lineage, error) {
 	sel := s.selector
 	sel.ClusterID = cmp.Or(sel.ClusterID, s.log.clusterID)
 	return ListLineage(ctx, s.log.archive, sel)
+}
+
+// CheckGuestTarget returns an error if the selector has chosen a guest, but the snapshot's log continues without that guest.
+func (s *Snapshot) CheckGuestTarget(to Target) error {
+	chosen := Place{ClusterID: s.selector.ClusterID}
+	if !chosen.IsGuest() || chosen.isInLife(s.manifest.Life) {
+		return nil
+	}
+	index, life := chosen.recovery()
+	earlierIndex := to.Index != 0 && to.Index < index
+	earlierTime := to.WallTime != 0 && to.WallTime < meta.LifeWallTime(life)
+	if earlierIndex || earlierTime {
+		return nil
+	}
+	return fmt.Errorf("this backup does not lead to the recovered cluster %s: restore its latest backup, or a time before the recovery",
+		chosen.ClusterID)
 }

@@ -102,6 +102,26 @@ func TestOnlyAGuestWithClientChangesNeedsAChoice(t *testing.T) {
 				t.Errorf("%+v: got %+v", sel, l)
 			}
 		}
+		if _, err := ListLineage(w.t.Context(), w.store, Selector{ClusterID: ids[0], IgnoreGuests: true}); err == nil {
+			t.Error("a guest was both chosen and ignored")
+		}
+		original, err := OpenBucket(w.t.Context(), w.store, Selector{ClusterID: ids[0], Incarnation: 1, Lineage: true})
+		w.check(err)
+		defer func() { w.check(original.Close()) }()
+		if original.CheckGuestTarget(Target{}) == nil {
+			t.Error("the original's log was accepted as that of the guest")
+		}
+		w.check(original.CheckGuestTarget(Target{Index: original.Manifest().Index}))
+	})
+}
+
+func TestAGuestWithoutAManifestIsADoubt(t *testing.T) {
+	withFixture(t, Config{Schedule: "@every 1000h"}, func(w *fixture) {
+		w.leadWith(crypt.Keys{}, 1, time.Minute)
+		w.plantGuestFile(999, chunkName(0))
+		if l := w.lineage(); l.doubt == nil {
+			t.Errorf("got %+v", l)
+		}
 	})
 }
 
@@ -116,7 +136,9 @@ func TestADamagedFileDoesNotHideAGuest(t *testing.T) {
 }
 
 // plantGuest stores the damaged snapshot of a guest that was just recovered at an index.
-func (w *fixture) plantGuest(index int) {
+func (w *fixture) plantGuest(index int) { w.plantGuestFile(index, manifestName) }
+
+func (w *fixture) plantGuestFile(index int, file string) {
 	id := fmt.Sprintf("c0%s/%d-%s", GuestSuffix, index, meta.DateLife(meta.GuestLifePrefix, time.Now().UnixNano()))
-	w.check(w.store.Put(w.t.Context(), snapshotPlace(id, 2, 1000, "a").Folder+manifestName, []byte("{}")))
+	w.check(w.store.Put(w.t.Context(), snapshotPlace(id, 2, 1000, "a").Folder+file, []byte("{}")))
 }

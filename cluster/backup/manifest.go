@@ -28,8 +28,8 @@ type Manifest struct {
 	Epoch       string `json:"epoch"`
 	Incarnation uint64 `json:"incarnation"`
 	Life        string `json:"life"`
-	// IdleGuest is true if no client has changed the state since its recovery. It is false below command version 12.
-	IdleGuest bool `json:"idle_guest,omitempty"`
+	// IdleSince is the index after the last client change, if the cluster was recovered since. It is 0 below command version 12.
+	IdleSince uint64 `json:"idle_since,omitempty"`
 	// CommandVersion is the cluster's command version (META-7).
 	CommandVersion uint32 `json:"command_version"`
 	// Index and Term identify the last entry applied to the state.

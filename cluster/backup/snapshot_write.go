@@ -57,7 +57,7 @@ func write(ctx context.Context, v *meta.View, release string, to sink, progress 
 		Format: manifestFormat, ClusterID: system.GetClusterId(), Name: system.GetName(), Epoch: system.GetEpoch(),
 		Incarnation: system.GetIncarnation(), Life: system.GetLife(), CommandVersion: system.GetVersion(),
 		Index: v.Index(), Term: v.Term(), ClusterTime: v.ClusterTime(), WallTime: v.WallTime(),
-		Chain: hex.EncodeToString(v.Hash()), Release: release, IdleGuest: isIdleGuest(v, system),
+		Chain: hex.EncodeToString(v.Hash()), Release: release, IdleSince: idleSince(v, system),
 	}
 	c := &chunkWriter{ctx: ctx, to: to, progress: progress}
 	// With one goroutine, the same input gives the same bytes (BACKUP-2) and no goroutine can leak. A higher level saves little

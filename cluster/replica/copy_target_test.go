@@ -78,8 +78,10 @@ func TestAPullReplacesAnUnreadableRegionalCopyOnlyFromAnIntactOne(t *testing.T) 
 		c.regions["eu"].blobs.Set()
 		c.regions["us"].blobs.Set()
 		c.expectIn("eu us", l)
-		check(t, c.pull("ap1", l, 0, l.Size))
-		time.Sleep(time.Minute)
+		for range 2 {
+			check(t, c.pull("ap1", l, 0, l.Size))
+			time.Sleep(time.Minute)
+		}
 		if writes.Load() != 1 {
 			t.Errorf("the layer was written %d times, want 1", writes.Load())
 		}

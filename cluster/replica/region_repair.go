@@ -50,14 +50,25 @@ func (r *Regions) checkCopy(ctx context.Context, region, key string) error {
 		return err
 	}
 	fault, err := unlimited.Check(ctx, l.holders[i].Blobs, l.Layer)
-	replace := fault != paced.Intact
-	if blobs.IsUnreadable(err) { // The copy may become readable again, so it stays unless another is intact.
-		replace, err = l.isInOtherStore(ctx, l.holders[i], unlimited)
+	if blobs.IsUnreadable(err) {
+		return r.replaceUnreadable(ctx, l, l.holders[i])
 	}
-	if err != nil || !replace {
+	if err != nil || fault == paced.Intact {
 		return err
 	}
 	return r.NoteDamaged(ctx, l.holders[i].ID, l.Layer)
+}
+
+// replaceUnreadable starts to overwrite a copy if another is intact. The record stays, because other nodes may be able to read the copy.
+func (r *Regions) replaceUnreadable(ctx context.Context, l regionLayer, s RegionStore) error {
+	if r.watched[s.Region].target.unreadable.has(l.Key) { // A recent replacement has not helped.
+		return nil
+	}
+	if found, _ := l.isInOtherStore(ctx, s, unlimited); !found { // The next pull fails, and queues another check.
+		return nil
+	}
+	_, err := r.downloads.join(s.Region, l, unlimited)
+	return err
 }
 
 // NoteDamaged drops a copy that the caller has found missing or damaged in the store with the given ID. The store's region copies the

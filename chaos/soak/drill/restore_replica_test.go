@@ -132,11 +132,9 @@ func TestARestoreUsesTheReplicasCopyOfADamagedBackup(t *testing.T) {
 
 	n.Proc.Kill()
 	harness.Must(t, os.RemoveAll(primary.Root+"/pontoon-backup"))
-	restored = d.Sibling("bare", section)
-	n = restored.Nodes[0]
-	expectOutput(t, n, true, "backup restore latest", "uses the replica's copy")
-	restored.StartFirst()
-	images.ExpectAll(t, n.Name, harness.NewClient(n.URL()))
+	n = d.Sibling("bare", section).Nodes[0]
+	expectOutput(t, n, false, "backup restore latest", "add --from-replica")
+	n.MustCLI(strings.Fields(suggested)...)
 }
 
 func TestARestoreChecksTheLayersOfAStoreThatIsOlderThanTheReplica(t *testing.T) {

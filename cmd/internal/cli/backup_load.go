@@ -27,6 +27,9 @@ type snapshotSelection struct {
 	ignoreRecovered bool
 }
 
+// choosesRecovery reports whether --cluster names a recovered cluster's own backups, which the replica does not have.
+func (s snapshotSelection) choosesRecovery() bool { return backup.ClusterOf(s.cluster) != s.cluster }
+
 // openedSnapshot is an open snapshot, and the point in time up to which its log is replayed.
 type openedSnapshot struct {
 	*backup.Snapshot
@@ -67,19 +70,22 @@ func (a *app) openSnapshot(ctx context.Context, c *config.Config, selection snap
 	if err := snap.CheckLogKey(ctx, target); err != nil {
 		return nil, errors.Join(err, opened.Close())
 	}
-	if err := a.checkRecoveries(ctx, snap, selection); err != nil {
+	lineage, err := snap.Lineage(ctx)
+	if err == nil {
+		err = errors.Join(snap.CheckGuestTarget(target), a.checkRecoveries(lineage, selection))
+	}
+	if err != nil {
 		return nil, errors.Join(err, opened.Close())
 	}
 	return opened, nil
 }
 
 // checkRecoveries makes the operator of a restore choose if a recovered cluster with changes may have been a drill. Other commands warn.
-func (a *app) checkRecoveries(ctx context.Context, snap *backup.Snapshot, selection snapshotSelection) error {
-	lineage, err := snap.Lineage(ctx)
-	if err != nil || len(lineage.Undecided) == 0 {
-		return err
+func (a *app) checkRecoveries(lineage backup.Lineage, selection snapshotSelection) error {
+	if len(lineage.Undecided) == 0 {
+		return nil
 	}
-	const cause = "a recovered cluster has accepted changes without taking ownership, so it may have been a drill"
+	const cause = "a recovered cluster may have changes of its own, but has not taken ownership, so it may have been a drill"
 	if !selection.forRestore {
 		_, _ = fmt.Fprintf(a.err, "warning: %s: %s\n", cause, strings.Join(lineage.Undecided, ", "))
 		return nil

@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -51,7 +50,8 @@ func replicaAdvice(c *config.Config, src string) string {
 		return ""
 	}
 	return fmt.Sprintf("the store in the replica section, %s, may have the backups. If the primary store is lost, "+
-		"move the settings under replica to storage, remove any bucket or directory from the backup section, and repeat the command",
+		"move the settings under replica to storage, remove any bucket or directory from the backup section, and repeat the command. "+
+		"If only the backups are lost, add --from-replica and --cluster",
 		c.Replica.Storage.Place())
 }
 
@@ -62,53 +62,34 @@ func withReplicaAdvice(c *config.Config, src string, err error) error {
 	return err
 }
 
-// openRestoreSource opens the backup to restore, and returns the configuration of its location. If the owner of the primary store
-// has lost all its backups, it tries the replica, and updates opts.
-func (a *app) openRestoreSource(
-	ctx context.Context, c *config.Config, opts *snapshotRestoreOptions,
-) (*openedSnapshot, *config.Config, error) {
-	source, err := opts.sourceConfig(ctx, c)
+// checkPrimaryRecoveries is checkRecoveries for a restore from the replica, which has no backups of recovered clusters.
+func (a *app) checkPrimaryRecoveries(ctx context.Context, c *config.Config, selection snapshotSelection) error {
+	keys, err := a.backupKeys(c.BackupEncryption)
 	if err != nil {
-		return nil, nil, err
+		return err
 	}
-	opts.forRestore = true
-	from, err := a.openSnapshot(ctx, source, opts.snapshotSelection)
-	if !errors.Is(err, errNoBackups) || opts.fromReplica || !hasReplicaCopy(c, opts.src) {
-		return from, source, err
+	var lineage backup.Lineage
+	stored, err := server.OpenBackups(ctx, c)
+	if err == nil {
+		defer func() { _ = stored.Close() }() // Nothing was written.
+		sel := backup.Selector{ClusterID: selection.cluster, IgnoreGuests: selection.ignoreRecovered}
+		lineage, err = backup.ListLineage(ctx, keys.Archive(stored.Archive), sel)
 	}
-	holder := primaryOwner(ctx, c)
-	if holder == "" { // The store may be lost or unmounted, which needs another procedure.
-		return nil, nil, err
-	}
-	opts.fromReplica, opts.cluster = true, cmp.Or(opts.cluster, holder)
-	from, source, replicaErr := a.openRestoreSource(ctx, c, opts)
-	if replicaErr != nil {
-		return nil, nil, fmt.Errorf("%w; in the replica: %w", err, replicaErr)
-	}
-	_, _ = fmt.Fprintln(a.err, "warning: the backup location has no backup, so the restore uses the replica's copy")
-	return from, source, nil
-}
-
-// primaryOwner returns the cluster that owns the primary store, or "" if that is unknown.
-func primaryOwner(ctx context.Context, c *config.Config) string {
-	store, err := server.OpenExistingOfflineStore(ctx, c)
 	if err != nil {
-		return ""
+		_, _ = fmt.Fprintf(a.err, "warning: cannot look for backups of a recovered cluster: %v\n", err)
 	}
-	defer func() { _ = store.Close() }() // Nothing was written.
-	holder, _, _ := store.OwnerMark(slog.New(slog.DiscardHandler)).Owner(ctx)
-	return holder
+	return a.checkRecoveries(lineage, selection)
 }
 
 // sourceConfig returns the configuration with which a restore reads the backup.
 func (o snapshotRestoreOptions) sourceConfig(ctx context.Context, c *config.Config) (*config.Config, error) {
-	if !o.fromReplica {
+	if !o.fromReplica || o.choosesRecovery() {
 		return c, nil
 	}
 	if !hasReplicaCopy(c, o.src) || o.cluster == "" {
 		return nil, &usageError{text: "--from-replica requires a replica section, --cluster, and latest or NAME as the source"}
 	}
-	source, err := server.ReplicaAsPrimary(ctx, c, backup.ClusterOf(o.cluster))
+	source, err := server.ReplicaAsPrimary(ctx, c, o.cluster)
 	if err != nil {
 		return nil, fmt.Errorf("open the replica: %w", err)
 	}
@@ -117,10 +98,13 @@ func (o snapshotRestoreOptions) sourceConfig(ctx context.Context, c *config.Conf
 
 // suggestReplicaCopy adds advice to the error of a damaged backup, whose own advice would lose the changes after the damage.
 func (o snapshotRestoreOptions) suggestReplicaCopy(c *config.Config, clusterID string, err error) error {
-	if !backup.IsLost(err) || !hasReplicaCopy(c, o.src) {
+	if !backup.IsLost(err) || !hasReplicaCopy(c, o.src) || o.choosesRecovery() {
 		return err
 	}
 	command := fmt.Sprintf("pontoon backup restore %s --cluster %s --from-replica", o.src, clusterID)
+	if o.ignoreRecovered {
+		command += " --ignore-recovered"
+	}
 	if o.to != "" {
 		command += fmt.Sprintf(" --to %q", o.to)
 	}

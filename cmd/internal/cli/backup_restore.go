@@ -100,7 +100,15 @@ func (a *app) restoreSnapshot(ctx context.Context, opts snapshotRestoreOptions) 
 	if err := cluster.HasState(c.Cluster.DataDir); err != nil {
 		return &exitError{exitConflict, err}
 	}
-	from, source, err := a.openRestoreSource(ctx, c.Config, &opts) // first, so that nothing is written without the key
+	opts.forRestore = true
+	source, err := opts.sourceConfig(ctx, c.Config)
+	if err == nil && opts.fromReplica {
+		err = a.checkPrimaryRecoveries(ctx, c.Config, opts.snapshotSelection)
+	}
+	if err != nil {
+		return err
+	}
+	from, err := a.openSnapshot(ctx, source, opts.snapshotSelection) // first, so that nothing is written without the key
 	if err != nil {
 		return err
 	}

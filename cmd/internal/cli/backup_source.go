@@ -27,8 +27,6 @@ import (
 // latestSource is the SRC that selects the newest snapshot in the configured backup location.
 const latestSource = "latest"
 
-var errNoBackups = fmt.Errorf("%w: there is no complete backup", backup.ErrNoSnapshot)
-
 // splitArchivePath splits a path into the root of a backup location and a selector for the part that starts with
 // pontoon-backup. If there is no such part, it returns the whole path and false.
 func splitArchivePath(p string) (root string, sel backup.Selector, cut bool) {
@@ -98,7 +96,7 @@ func (s *snapshotSource) notFoundError(ctx context.Context, sel backup.Selector,
 	}
 	all = slices.DeleteFunc(all, func(s backup.Stored) bool { return !s.Complete })
 	if len(all) == 0 {
-		return errNoBackups
+		return fmt.Errorf("%w: there is no complete backup", backup.ErrNoSnapshot)
 	}
 	first, err := backup.OpenStored(ctx, s.archive, all[0].Place)
 	if err != nil {
