@@ -115,15 +115,9 @@ func (a *Agent) Preheat(ctx context.Context, ticket string, progress func(bytes 
 	if err != nil {
 		return err
 	}
-	if _, complete := a.cache.Has(layer.Digest); complete {
-		// A read marks the layer as recently used, so that the image's other layers do not evict it.
-		in, err := a.cache.Open(ctx, a.source(layer, ticket), 0, 1)
-		if err != nil {
-			return err
-		}
+	if a.hasIntact(ctx, layer, progress) {
 		a.recordUse(layer, ticket)
-		progress(layer.Size)
-		return in.Close()
+		return nil
 	}
 	if layer.Size > a.cfg.Cache.Size/2 {
 		return fmt.Errorf("%w: it is larger than half of the cache (`pontoon agent --cache-size SIZE`)", ErrNotCached)
@@ -146,6 +140,20 @@ func (a *Agent) Preheat(ctx context.Context, ticket string, progress func(bytes 
 		}
 	}
 	return fmt.Errorf("%w: the disk is too slow", ErrNotCached)
+}
+
+// hasIntact reports whether every byte of a layer can be read from the cache. The cache drops a file that is missing or damaged.
+// The reads mark the layer as recently used, so that the image's other layers do not evict it.
+func (a *Agent) hasIntact(ctx context.Context, layer grant.Layer, progress func(bytes int64)) bool {
+	const step = 1 << 20
+	_, intact := a.cache.Has(layer.Digest)
+	buffer := make([]byte, step)
+	for offset := int64(0); intact && offset < layer.Size; offset += step {
+		n := min(step, layer.Size-offset)
+		intact = ctx.Err() == nil && a.cache.ReadCached(ctx, layer.Digest, buffer[:n], offset) == nil
+		progress(offset + n)
+	}
+	return intact
 }
 
 // fillTimeout is how long the cache may take to write the end of a layer after a reader has bypassed it.

@@ -3,6 +3,8 @@ package agent
 import (
 	"crypto/sha256"
 	"fmt"
+	"os"
+	"path/filepath"
 	"testing"
 )
 
@@ -44,6 +46,25 @@ func TestThePreheatedLayersEvictSmallOlderLayersInsteadOfEachOther(t *testing.T)
 	for _, digest := range []string{f.preheatLayer(h, 1, size), f.preheatLayer(h, 2, size), f.preheatLayer(h, 3, size)} {
 		if _, complete := h.cache.Has(digest); !complete {
 			t.Errorf("the image evicted its own layer %s", digest)
+		}
+	}
+}
+
+func TestAPreheatReplacesADeletedOrTruncatedFile(t *testing.T) {
+	const size = 1 << 20
+	f := newFixture(t, size)
+	close(f.secondHalf)
+	h := f.startHost(8 * size)
+	f.preheatLayer(h, 'a', size)
+	for _, damage := range []func(string) error{os.Remove, func(path string) error { return os.Truncate(path, size-1) }} {
+		files, _ := filepath.Glob(filepath.Join(h.cfg.Cache.Dir, "*"))
+		for _, path := range files {
+			if err := damage(path); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if err := h.cache.ReadCached(t.Context(), f.preheatLayer(h, 'a', size), make([]byte, size), 0); err != nil {
+			t.Fatal(err)
 		}
 	}
 }
