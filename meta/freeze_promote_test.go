@@ -33,7 +33,7 @@ var freezeCommands = map[string]func(*metav1.Command, args){
 func (a args) promotion() (out []*metav1.Command, err error) {
 	v := a.s.state.View()
 	defer v.Close()
-	plan, err := Promotion{a.str("source"), a.dig("digest"), a.str("repo"), a.str("tag"), a.flag("replace")}.Plan(v)
+	plan, err := Promotion{a.str("source"), a.dig("digest"), a.str("repo"), a.str("tag"), a.flag("replace"), false}.Plan(v)
 	for _, step := range plan.Steps {
 		out = append(out, &metav1.Command{Kind: &metav1.Command_PromoteContent{PromoteContent: step}})
 	}

@@ -183,6 +183,10 @@ func (t *txn) writeManifest(
 	}
 	if row.GetLarge() && t.system.GetVersion() >= versionOfSafeguards {
 		row.Nature = cmp.Or(c.GetNature(), old.GetNature())
+		row.SignatureHashes = c.GetSignatureHashes()
+		if len(row.SignatureHashes) == 0 {
+			row.SignatureHashes = old.GetSignatureHashes()
+		}
 	}
 	if old == nil {
 		t.retainBody(m.digest, c)

@@ -65,6 +65,8 @@ type Promotion struct {
 	Tag        string
 	// Replace allows overwriting a fallback tag in the target that has entries which the source lacks.
 	Replace bool
+	// Merge means that the caller merges the signature lists in Promoted.Diverged, which are otherwise a conflict.
+	Merge bool
 }
 
 // Promoted is the plan of a promotion.
@@ -76,6 +78,8 @@ type Promoted struct {
 	Before Digest
 	// Manifests and AttachedTags count the manifests and fallback tags that the target lacks.
 	Manifests, AttachedTags int32
+	// Diverged holds the source's signature lists that must be merged into the target's before the first step.
+	Diverged []*metav1.TagValue
 }
 
 // Plan collects the image, its platforms, and the referrers and fallback tags of all of them. It does not check
@@ -132,7 +136,11 @@ func (p *promotionPlanner) shouldSetTag(tag string, d Digest) bool {
 	case target == "", p.Replace, p.v.listsAll(d, target):
 		p.AttachedTags++
 		return true
-	case !p.v.listsAll(target, d):
+	case p.v.listsAll(target, d):
+	case p.Merge && IsSignatureList(tag):
+		p.AttachedTags++
+		p.Diverged = append(p.Diverged, &metav1.TagValue{Tag: tag, Digest: d.Bytes()})
+	default:
 		p.err = conflict(metav1.Noun_NOUN_TAG, "%s:%s has different signatures or attachments than %s has under that tag: "+
 			"choose to replace them with those of the source", p.Repository, tag, p.From).See("replace_attached")
 	}

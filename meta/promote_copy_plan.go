@@ -111,7 +111,7 @@ func (t *txn) unpackManifest(
 		Annotations: row.GetAnnotations(),
 	}
 	if row.GetLarge() {
-		c.Upload, c.Nature = &metav1.CommitUpload{}, row.GetNature()
+		c.Upload, c.Nature, c.SignatureHashes = &metav1.CommitUpload{}, row.GetNature(), row.GetSignatureHashes()
 	}
 	m, err := checkManifest(c)
 	if err := cmp.Or(err, m.setOptional(row.GetOptionalBlobs())); err != nil {

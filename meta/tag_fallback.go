@@ -43,8 +43,14 @@ func (g Guard) addsSignature(tag string, old Digest, from string, d Digest) bool
 	if subject == "" || strings.HasSuffix(tag, ".sbom") || g.access.system.GetVersion() < versionOfExternalAuth {
 		return false
 	}
-	next := r.manifest(from, d)
-	if next == nil || next.GetMediaType() != r.manifest(g.repository, old).GetMediaType() || !r.listsAll(d, old) {
+	previous, next := r.manifest(g.repository, old), r.manifest(from, d)
+	if next == nil || next.GetMediaType() != previous.GetMediaType() {
+		return false
+	}
+	if len(next.GetSignatureHashes()) > 0 && IsSignatureList(tag) {
+		return hasSignatures(r.packManifest(from, d, next), r.packManifest(g.repository, old, previous))
+	}
+	if !r.listsAll(d, old) {
 		return false
 	}
 	if strings.Contains(tag, ".") {

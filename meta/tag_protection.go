@@ -47,17 +47,20 @@ func (g Guard) SetTagFrom(from, tag string, d Digest) error {
 		return nil
 	}
 	r, tombstone := g.access.r, &metav1.Tombstone{}
+	// A deleted list has no signature to lose, and a new signature never has the digest of an old one.
+	isList := IsSignatureList(tag) && g.access.system.GetVersion() >= versionOfScaling
 	switch row := r.tag(g.repository, tag); {
 	case row != nil && Digest(row.GetDigest()) == d:
 		return g.check(policy.Create, tag, nil, "")
-	case row != nil && g.addsSignature(tag, Digest(row.GetDigest()), from, d):
+	case row != nil && g.addsSignature(tag, Digest(row.GetDigest()), from, d),
+		row == nil && isList && r.has(tombstoneKey(g.repository, tag)):
 		return cmp.Or(g.check(policy.Sign, tag, nil, ""), fromPolicyError(g.rights, g.rights.Unprotected(g.repository, tag, policy.Sign)))
 	case row != nil:
 		return g.check(policy.Move, tag, nil, "it is "+Digest(row.GetDigest()).String())
 	case r.read(tombstoneKey(g.repository, tag), tombstone) &&
 		(Digest(tombstone.GetDigest()) != d || tombstone.GetMediaType() != r.manifest(from, d).GetMediaType()):
 		return g.check(policy.Move, tag, nil, fmt.Sprintf("it was %s until it was deleted", Digest(tombstone.GetDigest())))
-	case g.checkInherited(tag, &metav1.Tombstone{Digest: d.Bytes(), MediaType: r.manifest(from, d).GetMediaType()}) != nil:
+	case !isList && g.checkInherited(tag, &metav1.Tombstone{Digest: d.Bytes(), MediaType: r.manifest(from, d).GetMediaType()}) != nil:
 		return g.check(policy.Move, tag, nil, "it had other content under that former name")
 	case SubjectOfTag(tag) != "":
 		return g.check(policy.Sign, tag, nil, "")

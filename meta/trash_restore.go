@@ -233,7 +233,7 @@ func (r *restorePlanner) addFormerSignatures(tag string) {
 }
 
 // valueToRestore returns the digest to restore for a deleted fallback tag: its value at the requested point, or else its
-// last value. It returns "" if the tag is not to be restored.
+// last value. It prefers a later list that only adds signatures. It returns "" if the tag is not to be restored.
 func (r *restorePlanner) valueToRestore(tag string) (d Digest) {
 	last := true
 	r.v.scan(addName(r.key(rangeHistory, ""), tag), nil, func(k, _ []byte) bool {
@@ -242,7 +242,8 @@ func (r *restorePlanner) valueToRestore(tag string) (d Digest) {
 		if !r.at.Before(v.GetEnded()) && (!last || v.GetEnding() != metav1.Ending_ENDING_WITH_REPOSITORY) {
 			return false
 		}
-		if (last || !r.at.Before(v.GetSince())) && r.Restorable(v) {
+		wanted := (last || !r.at.Before(v.GetSince())) && r.Restorable(v)
+		if wanted && (d == "" || !IsSignatureList(tag) || !r.HasSignatures(r.Life, d, Digest(v.GetDigest()))) {
 			d = Digest(v.GetDigest())
 		}
 		last = false

@@ -49,6 +49,8 @@ func (t *txn) recordUpstream(c *metav1.RecordUpstream) (*metav1.Result, error) {
 	case len(c.GetList()) > MaxUpstreamList(subject):
 		return nil, tooLarge(metav1.Noun_NOUN_PROXY,
 			"list: got %d bytes, at most %d are recorded", len(c.GetList()), MaxUpstreamList(subject))
+	case c.Denial != nil:
+		row.Denial = c.GetDenial()
 	case tag == "":
 		row.List = c.GetList()
 	case subject == "" || SubjectOfTag(tag) != subject:
@@ -82,6 +84,18 @@ func (p Proxies) Listing(repository string, subject Digest) (*metav1.UpstreamLis
 	row := &metav1.UpstreamListing{}
 	v.read(inRepository(nil, rangeUpstreamListing, repository, subject), row)
 	return row, v.err
+}
+
+// RecordsDenials reports whether the cluster version supports RecordUpstream.denial.
+func (p Proxies) RecordsDenials() bool { return p.v.system.GetVersion() >= versionOfScaling }
+
+// UpstreamDenial returns KIND_DENIED if the upstream's policy denied a cached manifest at the last check.
+func (p Proxies) UpstreamDenial(repository string, d Digest) error {
+	row := lookup[metav1.UpstreamListing](&p.v.rows, inRepository(p.v.key[:0], rangeUpstreamListing, repository, d))
+	if row.GetDenial() == "" {
+		return p.v.err
+	}
+	return Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_PROXY, "%s", row.GetDenial())
 }
 
 // Lacking returns a manifest of the repository that references a blob which the repository does not have. It returns ""

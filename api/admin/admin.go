@@ -14,6 +14,7 @@ import (
 	"github.com/pontoon-registry/pontoon/api/anatomy"
 	"github.com/pontoon-registry/pontoon/api/await"
 	"github.com/pontoon-registry/pontoon/api/internal/budget"
+	"github.com/pontoon-registry/pontoon/api/push"
 	"github.com/pontoon-registry/pontoon/api/redact"
 	"github.com/pontoon-registry/pontoon/meta"
 	"github.com/pontoon-registry/pontoon/meta/field"
@@ -86,6 +87,8 @@ type Config struct {
 	Fetcher Fetcher
 	// Images completes images in pull-through caches. If nil, a promotion copies only cached content.
 	Images ImageFetcher
+	// Pusher writes the cosign tags that promotions and restores merge. It needs Store. If nil, they merge none.
+	Pusher *push.Pusher
 	// Agents is nil if agents are disabled. Preheaters lists the subjects that may preheat, in addition to the admins of **.
 	Agents     Agents
 	Preheaters []string

@@ -25,6 +25,7 @@ func (c careService) Promote(ctx context.Context, req *adminv1.PromoteRequest) (
 	if err != nil {
 		return nil, err
 	}
+	p.Merge = c.merger.pusher != nil
 	var plan meta.Promoted
 	err = viewAsCaller(ctx, c.ledger, p.Repository, func(v callerView) (err error) {
 		if p.Digest, err = v.resolve(p.From, reference); err != nil {
@@ -41,6 +42,12 @@ func (c careService) Promote(ctx context.Context, req *adminv1.PromoteRequest) (
 			return err
 		}
 		_, err = v.try(ctx, promoteCommands(plan.Steps[:min(len(plan.Steps), maxPreviewSteps)])...)
+		if len(plan.Diverged) > 0 && meta.NounOf(err) == metav1.Noun_NOUN_VERDICT { // the last step evaluates the merged signatures
+			if req.GetPreview() {
+				warnings = append(warnings, "the promotion fails unless the merged signatures resolve this: "+err.Error())
+			}
+			return nil
+		}
 		if meta.KindOf(err) == metav1.Kind_KIND_PENDING && !req.GetPreview() { // the last step waits for signature verification
 			return nil
 		}
@@ -52,6 +59,11 @@ func (c careService) Promote(ctx context.Context, req *adminv1.PromoteRequest) (
 			_, err := callerView{View: v}.try(ctx, steps[:min(len(steps), maxPreviewSteps)]...)
 			return err
 		})
+	}
+	for _, list := range plan.Diverged {
+		if err == nil && !req.GetPreview() {
+			err = c.merger.merge(ctx, p.Repository, list.GetTag(), p.From, meta.Digest(list.GetDigest()))
+		}
 	}
 	for i := 0; i < len(steps) && err == nil && !req.GetPreview(); i++ {
 		if err = throttle(); err == nil {

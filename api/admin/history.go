@@ -24,6 +24,7 @@ type historyService struct {
 	ledger   meta.Ledger
 	noDelete bool
 	Lifecycle
+	merger signatureMerger
 }
 
 // Lifecycle holds the node's functions that the trash and retention need. Each field is optional.

@@ -233,6 +233,8 @@ type valueRestore struct {
 	*adminv1.Restored
 	steps []*metav1.Command
 	err   error
+	// signatures is the list to merge into the tag after the steps, or empty.
+	signatures meta.Digest
 }
 
 func (l *lifeRestore) repositoryCommand(done bool) *metav1.Command {
@@ -280,6 +282,11 @@ func (l *lifeRestore) addValue(ctx context.Context, v callerView, value meta.Val
 	if now != "" && l.attached && !l.hasTagOrDigest() && (now == d || l.wantsDeletedRepositories()) {
 		return
 	}
+	// A signature list keeps its later entries, unless the request names it.
+	merges := !l.hasTagOrDigest() && v.losesSignatures(value, now)
+	if merges && (l.merger.pusher == nil || !v.History().Restorable(value) || v.History().HasSignatures(l.Life, now, d)) {
+		return
+	}
 	c := &valueRestore{Restored: &adminv1.Restored{Value: valueOf(v.View, value), Unchanged: now == d}}
 	l.page = append(l.page, c)
 	if l.former != nil && (l.hasTagOrDigest() || l.GetRun() > 0) {
@@ -290,6 +297,10 @@ func (l *lifeRestore) addValue(ctx context.Context, v callerView, value meta.Val
 		c.Replaces = now.String()
 	}
 	c.err = c.plan(v, value, l)
+	if merges && c.err == nil {
+		c.signatures, c.Replaces = d, ""
+		c.steps[len(c.steps)-1].GetRestoreContent().Tags = nil
+	}
 	if c.err == nil && l.GetPreview() && len(c.steps) == 1 {
 		if l.former != nil {
 			c.steps = slices.Insert(c.steps, 0, l.repositoryCommand(false))
@@ -371,6 +382,9 @@ func (l *lifeRestore) propose(ctx context.Context, page []*valueRestore) error {
 		g.Go(func() error {
 			for i := 0; i < len(c.steps) && c.err == nil; i++ {
 				_, c.err = propose(ctx, l.ledger, c.steps[i])
+			}
+			if c.signatures != "" && c.err == nil {
+				c.err = l.merger.merge(ctx, l.Repository, c.GetValue().GetTag(), l.Repository, c.signatures)
 			}
 			if isTagError(c.err) {
 				return nil

@@ -56,7 +56,7 @@ func newObjectService(c Config) *objectService {
 		retryLock:         semaphore.NewWeighted(1),
 		objectsPerCommand: objectsPerCommand,
 	}
-	s.verdicts = verdictService{historyService{c.Ledger, c.NoDelete, c.Lifecycle}, c.Signatures}
+	s.verdicts = verdictService{historyService{c.Ledger, c.NoDelete, c.Lifecycle, signatureMerger{}}, c.Signatures}
 	for _, f := range []objectFeature{
 		policyObjects(s.projects),
 		projectObjects(s.projects),

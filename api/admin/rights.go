@@ -12,7 +12,8 @@ import (
 
 // newServices creates all services of the admin API.
 func newServices(c Config) []service {
-	history, images := historyService{c.Ledger, c.NoDelete, c.Lifecycle}, anatomy.NewSource(c.Store)
+	history := historyService{c.Ledger, c.NoDelete, c.Lifecycle, signatureMerger{c.Ledger, c.Store, c.Pusher}}
+	images := anatomy.NewSource(c.Store)
 	return []service{
 		serve(adminv1connect.NewAccessServiceHandler)(newAccessService(c)),
 		serve(adminv1connect.NewAdoptServiceHandler)(newAdoptService(c)),

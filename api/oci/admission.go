@@ -19,6 +19,8 @@ type admission struct {
 	evaluated bool
 	// immutable is set if a pull-through cache has resolved an immutable tag to other content than the tag has or had.
 	immutable error
+	// upstreamDenial is set if the upstream of a pull-through cache denied the manifest at the last check.
+	upstreamDenial error
 	// wait is the result of a pull-through cache's minimum age.
 	wait meta.Wait
 	// policy is the result of the repository's signature and vulnerability policies.
@@ -55,6 +57,12 @@ func (c *call) admit(info *manifestInfo) error {
 	if info.immutable != nil {
 		return info.immutable
 	}
+	if c.mayFetch() && (c.cachedDigest || info.upstreamDenial != nil) {
+		info.upstreamDenial = c.timeUpstream(func(ctx context.Context) error { return c.Proxy.Confirm(ctx, c.proxied, info.digest) })
+	}
+	if info.upstreamDenial != nil {
+		return info.upstreamDenial
+	}
 	if err := c.enforceMinAge(info); err != nil {
 		return err
 	}
@@ -68,6 +76,7 @@ func (c *call) evaluateAdmission(v *meta.View, info *manifestInfo) (err error) {
 	if err != nil || c.proxied == nil {
 		return err
 	}
+	info.upstreamDenial = v.Proxies().UpstreamDenial(c.name, info.digest)
 	tag := c.requestedTag()
 	if tag != "" && info.tag == nil {
 		info.immutable = v.Proxies().CheckTag(c.name, tag, info.digest)

@@ -18,7 +18,7 @@
 //     from another repository of the same proxy after the upstream has confirmed that this repository has it. During
 //     an outage, package oci also serves such a layer to a request that could pull it from the other repository.
 //   - PROXY-6: A fresh tag costs no upstream request and no write. Neither does a cached digest, unless it lacks a
-//     required signature or the image is incomplete (PROXY-7).
+//     required signature or the image is incomplete (PROXY-7), or PROXY-12 applies.
 //   - PROXY-7: The rest of a pulled image, and the content that verification, scans and promotions need, is fetched
 //     without a client's request. The same rate limit, egress rules, allow list and quota apply as for pulls.
 //   - PROXY-8: As an exception to PROXY-6, a pull of a cached manifest by digest is reported in the background if the
@@ -30,6 +30,8 @@
 //     protection applies. Its tag is cached as soon as any node fetches the manifest. A container runtime's HEAD is a pull (PROXY-7).
 //   - PROXY-11: A tag that cannot be cached is still served, under the same rules. If the tag is immutable, or a policy that denies
 //     pulls selects it, its digest is recorded for all nodes first. If that fails too, the request fails.
+//   - PROXY-12: A Pontoon upstream is checked with GET, for expired tags and for pulls by digest. Other upstreams are checked only
+//     for tags, with HEAD. A denial by policy is recorded for the digest, and applies on all nodes until the upstream serves it again.
 //   - Errors tell clients the kind of upstream failure and quote the upstream's error message, but never its address.
 //
 // # Non-guarantees

@@ -24,8 +24,8 @@ const (
 	// removalStep limits the layer links that one command may remove with a repository.
 	removalStep = 1000
 	// rescanInterval is the delay before the next scan if images are due for eviction but must be kept for now.
-	// pingInterval is that delay if they are kept only because the upstream is down.
-	rescanInterval, pingInterval = 10 * time.Minute, time.Minute
+	// probeInterval is that delay if they are kept only because the upstream is down.
+	rescanInterval, probeInterval = 10 * time.Minute, time.Minute
 )
 
 // evictionState is the leader's eviction schedule for one revision of a proxy. Times are from the leader's clock.
@@ -65,7 +65,7 @@ func (p *Proxy) evict(ctx context.Context, states map[string]*evictionState) err
 			err = errors.Join(err, e.err)
 			continue
 		}
-		s := &evictionScan{Proxy: p, proxy: proxy, refs: map[meta.Digest]int{}}
+		s := &evictionScan{Proxy: p, proxy: proxy, refs: map[meta.Digest]int{}, probed: map[string]bool{}}
 		scanErr := s.read(ctx)
 		e.notBefore = time.Now().Add(scanPauseFactor * time.Since(started))
 		if scanErr == nil {
@@ -93,6 +93,9 @@ type evictionScan struct {
 	// refs counts the images that reference each blob. bytes is the total size of those blobs.
 	refs  map[meta.Digest]int
 	bytes int64
+	// probed holds the result of upstreamWorks for each repository. failure is the last error of a probe.
+	probed  map[string]bool
+	failure error
 }
 
 // image is a cached image. With an empty digest, it represents an empty repository.
@@ -154,21 +157,17 @@ func (s *evictionScan) count(img meta.FetchedImage, n int) {
 func (s *evictionScan) evict(ctx context.Context) (time.Time, error) {
 	started, keep := time.Now(), time.Duration(s.proxy.GetKeep())
 	next := cmp.Or(keep, time.Duration(meta.MaxProxyTime))
-	var pinged, reachable bool
 	for _, img := range s.images {
 		idle := time.Duration(s.now - img.Used)
 		left := keep - time.Duration(s.now-max(img.Used, img.Unsure))
 		expired, oversize := keep > 0 && left <= 0, s.proxy.GetSize() > 0 && s.bytes > s.proxy.GetSize()
-		if expired && !img.Kept && !pinged {
-			pinged, reachable = true, s.pingUpstream(ctx)
-		}
 		switch {
-		case !img.Kept && ((expired && reachable) || (oversize && idle >= minIdleTime)):
+		case !img.Kept && ((expired && s.upstreamWorks(ctx, img)) || (oversize && idle >= minIdleTime)):
 			if err := s.remove(ctx, img); err != nil {
 				return started, err
 			}
 		case expired && !img.Kept:
-			next = min(next, pingInterval)
+			next = min(next, probeInterval)
 		case expired || oversize:
 			next = min(next, rescanInterval)
 		}
@@ -177,22 +176,6 @@ func (s *evictionScan) evict(ctx context.Context) (time.Time, error) {
 		}
 	}
 	return started.Add(next), nil
-}
-
-// pingUpstream reports whether the upstream responds. While it is down, nothing is evicted by age, because it could not
-// be fetched again.
-func (s *evictionScan) pingUpstream(ctx context.Context) bool {
-	health.Allow(ctx, upstreamTimeout)
-	ctx, cancel := context.WithTimeout(ctx, upstreamTimeout)
-	defer cancel()
-	client, err := s.cfg.Upstream(ctx, s.proxy.GetRemote())
-	if err == nil {
-		err = client.Ping(ctx)
-	}
-	if !errors.Is(ctx.Err(), context.Canceled) {
-		s.recordHealth(ctx, s.proxy, err)
-	}
-	return err == nil
 }
 
 // remove evicts an image, and deletes its repository if it was the last.

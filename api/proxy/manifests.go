@@ -61,7 +61,13 @@ func (p *Proxy) Tag(ctx context.Context, from *meta.Proxied, tag string, cached 
 		j.result, err = f.revalidate(ctx, tag)
 		return err
 	})
-	return awaitRevalidation(ctx, p, from, tag, cached, meta.Digest(cached.GetDigest()), j, err)
+	d, doubt, err := awaitRevalidation(ctx, p, from, tag, cached, meta.Digest(cached.GetDigest()), j, err)
+	if doubt.Why != "" && j != nil {
+		if _, cause := j.waitAtMost(ctx, from, 0); isBlockedLocally(cause) || isAbsentUpstream(cause) { // the tag keeps an old digest
+			err = p.Confirm(ctx, from, d)
+		}
+	}
+	return d, doubt, err
 }
 
 // awaitRevalidation takes the result of jobs.join and returns the job's result. If the job fails and the cached tag may
@@ -142,6 +148,9 @@ func (f *fetcher) resolve(ctx context.Context, tag string) (meta.Digest, error) 
 		return meta.Digest(row.GetDigest()), err
 	}
 	head, err := f.headManifest(ctx, tag)
+	if row != nil && isDeniedUpstream(err) {
+		_ = f.checkStillOffered(ctx, meta.Digest(row.GetDigest())) // records whether the cached digest is denied too
+	}
 	if err != nil {
 		return "", f.dropIfWithdrawn(ctx, tag, state, err)
 	}
@@ -162,6 +171,11 @@ func (f *fetcher) resolve(ctx context.Context, tag string) (meta.Digest, error) 
 			return d, err
 		}
 		d = served
+	}
+	if f.client.IsPontoon() {
+		if err := f.checkStillOffered(ctx, d); err != nil && !isAbsentUpstream(err) {
+			return "", f.dropIfWithdrawn(ctx, tag, state, err)
+		}
 	}
 	if f.wasJustConfirmed(row, d) {
 		return d, nil

@@ -27,8 +27,13 @@ func TestFreshTagAndCachedDigestSkipUpstream(t *testing.T) {
 		time.Sleep(fresh - time.Second)
 		w.nodes[1].pull("v1", image)
 		time.Sleep(24 * time.Hour)
-		w.nodes[2].pull(image.Digest.String(), image)
+		w.nodes[0].pull(image.Digest.String(), image)
 		w.equal("calls", len(w.up.Requests()), calls)
+		for range 3 {
+			w.nodes[2].pull(image.Digest.String(), image)
+			time.Sleep(time.Hour)
+		}
+		w.equal("calls, with the login and the HEAD by which a new node identifies the upstream", len(w.up.Requests()), calls+2)
 		w.equal("writes", w.writes.Load(), writes)
 	})
 }

@@ -60,13 +60,6 @@ func (f *fetcher) advance(ctx context.Context, tag string, state tagState, lates
 	return meta.Digest(state.cached.GetDigest()), state.cached != nil, nil
 }
 
-// checkStillOffered returns an error unless the upstream still serves a manifest. An image that was withdrawn during its
-// wait must not be served from the cache afterward.
-func (f *fetcher) checkStillOffered(ctx context.Context, d meta.Digest) error {
-	_, err := f.headManifest(ctx, d.String())
-	return err
-}
-
 // tooEarlyError is the state machine's denial of an admission that this node's clock took to be due.
 type tooEarlyError struct{ error }
 

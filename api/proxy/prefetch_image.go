@@ -25,6 +25,9 @@ func (p *Proxy) FetchImage(ctx context.Context, from *meta.Proxied, reference st
 	if err == nil {
 		err = p.checkMinAge(ctx, from, reference, root)
 	}
+	if err == nil {
+		err = p.Confirm(ctx, from, root)
+	}
 	if err != nil {
 		return "", nil, err
 	}

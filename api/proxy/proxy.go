@@ -66,6 +66,8 @@ type Proxy struct {
 	signatures, platforms jobs[struct{}]
 	// reports send pulls of cached manifests to the upstream.
 	reports jobs[struct{}]
+	// confirmations and denials check the upstream's policy for cached manifests without and with a recorded denial.
+	confirmations, denials jobs[struct{}]
 	// completions fetch the parts of a pulled image that its client did not request.
 	completions jobs[struct{}]
 
@@ -90,13 +92,15 @@ func New(c Config) (*Proxy, error) {
 	if err != nil {
 		return nil, err
 	}
-	const kindsOfJobs = 11
+	const kindsOfJobs = 13
 	p := &Proxy{cfg: c, pusher: pusher, queue: make(chan func(context.Context), kindsOfJobs*maxJobs), failing: map[string]upstreamFailure{}}
 	p.tagLists.weigh = func(tags []string) int { return len(tags) }
 	p.referrers.weigh = weighReferrers
 	p.signatures.weigh = func(struct{}) int { return 0 } // cached, so that pulls of an unsigned image share one lookup
 	p.reports.weigh, p.reports.ttl = func(struct{}) int { return 0 }, reportInterval
 	p.completions.weigh, p.completions.ttl = func(struct{}) int { return 0 }, completionInterval
+	p.confirmations.weigh = func(struct{}) int { return 0 }
+	p.confirmations.listsOnly, p.denials.listsOnly = true, true
 	p.tagLists.listsOnly, p.referrers.listsOnly = true, true
 	return p, nil
 }

@@ -14,8 +14,7 @@ const reportInterval = 5 * time.Minute
 // retention count the image as used (PROXY-8). It never blocks. A report that fails is repeated by the first pull after
 // reportInterval.
 //
-// Only an upstream that is also a Pontoon registry gets reports. A node recognizes one by its responses, so after a
-// restart it reports nothing until it has sent that upstream another request.
+// Only an upstream that is also a Pontoon registry gets reports.
 func (p *Proxy) ReportPull(from *meta.Proxied, d meta.Digest) {
 	// If there are too many jobs, the next pull tries again.
 	_, _ = p.reports.join(p, from, string(d), func(ctx context.Context, f *fetcher, j *job[struct{}]) error {

@@ -28,13 +28,14 @@ func TestPullsByDigestAreReportedOnlyToAPontoon(t *testing.T) {
 			n.get(path)
 			synctest.Wait()
 			w.equal("HEADs after the fetch", w.up.Count(http.MethodHead, "/manifests/sha256:"), 0)
-			before := len(w.up.Requests())
+			before, fetches := len(w.up.Requests()), w.up.Count(http.MethodGet, image.Digest.String())
 			pull := func(item string, reports int, header ...string) {
 				w.Helper()
 				n.get(path, header...)
 				synctest.Wait()
 				w.equal("HEADs after "+item, w.up.Count(http.MethodHead, image.Digest.String()), reports)
-				w.equal("requests after "+item, len(w.up.Requests())-before, reports)
+				policyChecks := each * (w.up.Count(http.MethodGet, image.Digest.String()) - fetches)
+				w.equal("other requests after "+item, len(w.up.Requests())-before-policyChecks, reports)
 			}
 			pull("a mirror's pull", 0, "Pontoon-Job", "mirror")
 			pull("a cached pull", each)

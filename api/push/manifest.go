@@ -92,7 +92,8 @@ func (r *Repository) proposeManifest(ctx context.Context, cmd *metav1.Command) (
 // putLarge stores a body that is too large for the Raft log as an upload, which the manifest's command commits.
 func (r *Repository) putLarge(ctx context.Context, m *Manifest, cmd *metav1.Command) error {
 	if err := r.cfg.Ledger.View(ctx, meta.Read{Local: true}, func(v *meta.View) error {
-		cmd.GetPutManifest().Nature = v.NatureOf(m.Body)
+		put := cmd.GetPutManifest()
+		put.Nature, put.SignatureHashes = v.NatureOf(m.Body), v.SignatureHashes(put.GetTags(), m.Body)
 		return nil
 	}); err != nil {
 		return err

@@ -98,6 +98,7 @@ func (c *Client) requestManifest(ctx context.Context, method, repository, ref st
 	if err != nil {
 		return nil, err
 	}
+	c.servedManifest.Store(true)
 	c.exempt.put(repository, resp.Header.Get("Ratelimit-Remaining") == "")
 	if strings.HasPrefix(contentType(resp.Response), schema1) {
 		resp.discard()

@@ -159,6 +159,8 @@ type registry struct {
 	exempt recent[string, bool]
 	// isPontoon is set once a response has had a header that only Pontoon sends.
 	isPontoon atomic.Bool
+	// servedManifest is set once a request for a manifest has succeeded.
+	servedManifest atomic.Bool
 	// fallbackTagMu serializes updates of fallback tags.
 	fallbackTagMu sync.Mutex
 }
@@ -270,6 +272,9 @@ func (c *Client) Budget() Budget { return *c.budget.Load() }
 
 // IsPontoon reports whether an earlier response has shown that the registry is a Pontoon. It sends no request.
 func (c *Client) IsPontoon() bool { return c.isPontoon.Load() }
+
+// IsOtherProduct reports whether the registry is known not to be Pontoon. It is false until a request for a manifest has succeeded.
+func (c *Client) IsOtherProduct() bool { return c.servedManifest.Load() && !c.IsPontoon() }
 
 // remoteName returns the validated name of a repository in the registry.
 func (c *Client) remoteName(repository string) (string, error) {

@@ -135,6 +135,14 @@ func (p *pair) repositories(ctx context.Context) (names []string, err error) {
 		}
 	}
 	slices.Sort(names)
+	if p.rule.GetPull() {
+		unlisted, err := p.pulledUnlisted(ctx, names)
+		if err != nil {
+			return nil, err
+		}
+		names = append(names, unlisted...)
+		slices.Sort(names)
+	}
 	return slices.Compact(names), nil
 }
 
@@ -232,15 +240,16 @@ func (p *pair) copyAttachments(ctx context.Context, r route, subject meta.Digest
 	return err
 }
 
-// transfer copies a manifest and its content. It sets Overwrite so that copyTarget decides on signature tags.
-func (p *pair) transfer(ctx context.Context, r route, d meta.Digest) (transfer.Result, error) {
+// transfer copies a manifest and its content. It sets Overwrite so that copyTarget decides on signature tags. tag is empty,
+// except for a signature list that is stored apart from its image.
+func (p *pair) transfer(ctx context.Context, r route, d meta.Digest, tag string) (transfer.Result, error) {
 	copier := p.failFastCopier
 	if p.limited.Load() {
 		copier = p.waitingCopier
 	}
 	ctx, done := interruptible(ctx)
 	defer done()
-	result, err := copier.Copy(ctx, transfer.Image{From: r.from, To: r.to, Digest: d, Overwrite: true})
+	result, err := copier.Copy(ctx, transfer.Image{From: r.from, To: r.to, Digest: d, Tag: tag, Overwrite: true})
 	pushes, sent := !p.rule.GetPull() && p.local.snapshot == nil, result.Changed() || result.Bytes > 0
 	if exported := p.local.m.cfg.Exported; exported != nil && pushes && sent {
 		exported(p.local.row, r.local, d)
@@ -252,7 +261,7 @@ func (p *pair) transfer(ctx context.Context, r route, d meta.Digest) (transfer.R
 }
 
 func (p *pair) copy(ctx context.Context, r route, d meta.Digest, count *metav1.MirrorCount) (changed bool, err error) {
-	result, err := p.transfer(ctx, r, d)
+	result, err := p.transfer(ctx, r, d, "")
 	count.Bytes += result.Bytes
 	if result.Changed() && len(result.Notes) > 0 {
 		p.local.m.cfg.Log.Warn("a replication rule copied an image without some of its parts",
@@ -269,6 +278,8 @@ func (p *pair) copyTag(ctx context.Context, r route, t *metav1.MirrorTask, count
 		return err
 	case from.digest == "":
 		return p.remove(ctx, r, t, count)
+	case meta.IsSignatureList(tag):
+		return p.copyDetached(ctx, r, tag, from, count)
 	}
 	to, keep, err := p.checkTarget(ctx, r, tag, from)
 	changed, checked := false, time.Now()

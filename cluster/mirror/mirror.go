@@ -26,11 +26,15 @@
 //   - MIRROR-8: A tag has the same push time on both sides, and a mirror's requests do not count as pulls.
 //   - MIRROR-9: The number of rules that work at the same time is limited. Idle and suspended rules do not count against the
 //     limit, and half of it is reserved for projects that have no working rule.
+//   - MIRROR-10: Cosign's .sig and .att tags are sets. The target gets the union of both sides, whatever the overwrite mode.
+//   - MIRROR-11: A rule that has matched tags and now matches none is failing. A repository that a rule has pulled and may no
+//     longer read is a setback, even if the catalog omits it.
 //
 // # Non-guarantees
 //
 //   - An untagged manifest is copied only if it is pinned, or is a part or a referrer of an image.
 //   - Referrers and signatures are never deleted.
+//   - A target without conditional writes can lose a signature that is pushed there while its list is being merged.
 //   - Different tags may arrive in another order than they were pushed.
 //   - A task waits if maxAttempts tasks of the same origin are in progress.
 package mirror
@@ -94,8 +98,9 @@ type Config struct {
 
 // Mirrors runs, verifies and describes replication rules. It is safe for concurrent use.
 type Mirrors struct {
-	cfg     Config
-	leading atomic.Bool
+	cfg      Config
+	leading  atomic.Bool
+	complete completeLists
 	// verifying holds the names of the mirrors that this node is verifying.
 	verifying               sync.Map
 	copied, failures, bytes atomic.Uint64

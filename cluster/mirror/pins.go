@@ -75,7 +75,7 @@ func (s *verification) comparePinned(ctx context.Context, r route, pinned meta.D
 		d.Kind, d.Reason = kindMissing, "pinned image without a tag"
 	case !s.tagsOnly:
 		d.Kind = kindIncomplete
-		if d.Reason, err = s.describeMissing(ctx, r, pinned); err != nil {
+		if d.Reason, err = s.describeMissing(ctx, r, pinned, ""); err != nil {
 			return err
 		}
 	}

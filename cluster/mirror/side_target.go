@@ -1,12 +1,9 @@
 package mirror
 
 import (
-	"cmp"
 	"context"
-	"crypto/sha256"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"slices"
 
 	"github.com/pontoon-registry/pontoon/blobs/remote"
@@ -15,8 +12,8 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// copyTarget adapts the target side for transfer.Copier. The copier writes only cosign's tags, and copyTarget applies the
-// rule's overwrite policy to them.
+// copyTarget adapts the target side for transfer.Copier. The copier writes only cosign's tags, and copyTarget decides whether
+// to replace, merge or keep them.
 type copyTarget struct {
 	side
 	p *pair
@@ -41,6 +38,11 @@ func (p *pair) deniedMeansAbsent(err error) bool {
 // is absent.
 func (t copyTarget) lookup(ctx context.Context, repository, reference string) (tagValue, error) {
 	v, err := t.side.lookup(ctx, repository, reference)
+	if t.p.deniedMeansAbsent(err) && meta.IsSignatureList(reference) { // an unreadable list must not be overwritten
+		if tags, listErr := t.p.tags(ctx, t.side, repository); ignoreNotFound(listErr) != nil || slices.Contains(tags, reference) {
+			return v, err
+		}
+	}
 	_, byDigest := asDigest(reference)
 	if t.p.deniedMeansAbsent(err) && (byDigest || t.p.rule.GetOverwrite() != metav1.Overwrite_OVERWRITE_NEVER) {
 		return tagValue{}, nil
@@ -92,30 +94,12 @@ func (t copyTarget) Resolve(ctx context.Context, repository, tag string) (meta.D
 	if err != nil || from.digest == to.digest {
 		return to.digest, err
 	}
-	if to.digest == hiddenDigest { // the lists cannot be compared
-		if !t.p.replaces(r, from, to) {
-			return "", errNotOverwritten
-		}
+	_, err = t.p.planSignatures(ctx, r, tag, from, to)
+	if errors.Is(err, errNotOverwritten) && t.p.local.snapshot != nil { // a verification counts the tag as missing
 		return to.digest, nil
 	}
-	sourceManifest, err := t.p.source.Manifest(ctx, r.from, from.digest)
-	if err != nil {
-		return "", err
-	}
-	targetManifest, err := t.side.Manifest(ctx, r.to, to.digest)
-	if err != nil {
-		return "", err
-	}
-	// Cosign rewrites the whole list for each signature. A superset overwrites nothing, and a subset is merely outdated.
-	adds := containsLayers(sourceManifest, targetManifest)
-	lacks := containsLayers(targetManifest, sourceManifest)
-	if (adds && !lacks) || (adds == lacks && t.p.replaces(r, from, to)) {
-		return to.digest, nil
-	}
-	return "", errNotOverwritten
+	return to.digest, err
 }
-
-var errNotOverwritten = fmt.Errorf("%w, and the rule does not overwrite it", transfer.ErrDiffers)
 
 // rejectedAttachment is the error with which a remote rejects the manifest of a signature or a referrer.
 type rejectedAttachment struct{ error }
@@ -142,25 +126,7 @@ func (t copyTarget) putManifest(ctx context.Context, repository string, m transf
 		return err
 	}
 	defer unlock()
-	from, err := t.p.source.lookup(ctx, r.from, tag.Name)
-	if err != nil {
-		return err
-	}
-	to, err := t.lookup(ctx, r.to, tag.Name)
-	switch {
-	case err != nil, to.digest == m.Digest:
-		return err
-	case to.digest == "":
-	case to.digest == from.digest: // another attempt has copied a newer value
-		return nil
-	case m.Digest != from.digest:
-		return errMoved
-	case to.digest != tag.Was: // another attempt may have copied an older value
-		if replaceable, err := t.Resolve(ctx, repository, tag.Name); replaceable != to.digest || err != nil {
-			return cmp.Or(err, errMoved)
-		}
-	}
-	return t.setTag(ctx, r.to, tag.Name, m, to, t.p.targetProvenance(r, from), from.pushed)
+	return t.putSignatures(ctx, r, tag.Name, m)
 }
 
 // lockSignatureTag waits until no other attempt is writing a signature tag. The queue cannot order these writes, because
@@ -186,33 +152,4 @@ func subjectOf(m transfer.Manifest) meta.Digest {
 	_ = json.Unmarshal(m.Body, &fields) // the copier validates manifests
 	d, _ := asDigest(fields.Subject.Digest)
 	return d
-}
-
-// layerHash identifies a layer's descriptor, including the annotations, in which cosign stores the signature.
-type layerHash [sha256.Size]byte
-
-// UnmarshalJSON implements json.Unmarshaler. It ignores spacing and the order of keys, unless the descriptor is too large to decode.
-func (h *layerHash) UnmarshalJSON(encoded []byte) error {
-	var layer struct {
-		MediaType, Digest string
-		Annotations       map[string]string
-	}
-	if len(encoded) <= meta.MaxInlineBody && json.Unmarshal(encoded, &layer) == nil {
-		encoded = fmt.Appendf(nil, "%q", layer) // fmt sorts map keys
-	}
-	*h = sha256.Sum256(encoded)
-	return nil
-}
-
-// containsLayers reports whether whole has every layer of part. It returns false if either is unreadable.
-func containsLayers(whole, part transfer.Manifest) bool {
-	var present, wanted struct{ Layers []layerHash }
-	if meta.UnmarshalManifest(whole.Body, &present) != nil || meta.UnmarshalManifest(part.Body, &wanted) != nil {
-		return false
-	}
-	has := make(map[layerHash]bool, len(present.Layers))
-	for _, layer := range present.Layers {
-		has[layer] = true
-	}
-	return !slices.ContainsFunc(wanted.Layers, func(layer layerHash) bool { return !has[layer] })
 }

@@ -91,6 +91,8 @@ func (m *Mirrors) describe(v *meta.View, row *metav1.Mirror, countAll bool) (out
 		out.State, out.Reason = stateStopped, haltErr.Error()
 	case p.GetFailing() != 0:
 		out.State, out.Reason = stateFailing, p.GetFailure()
+	case stoppedMatching(v, row):
+		out.State, out.Reason = stateFailing, noMatches
 	}
 	now := time.Now().UnixNano()
 	since := cmp.Or(p.GetFailing(), now)

@@ -35,6 +35,9 @@ type verification struct {
 	*pair
 	tagsOnly bool
 	send     func(*adminv1.VerifyMirrorResponse) error
+	// matched means that the source has listed a tag. compared holds the digests that were compared in the current repository.
+	matched  bool
+	compared sync.Map
 
 	mu sync.Mutex // guards out and serializes calls to send
 	// out holds the totals, and the differences that have not been sent yet.
@@ -141,6 +144,11 @@ func (s *verification) compareAll(ctx context.Context) error {
 	for i := 0; err == nil && i < len(names); i++ {
 		err = s.compareRepository(ctx, s.route(names[i]))
 	}
+	// An empty source cannot be distinguished from one that hides its content.
+	suspect := len(names) == 0 || matchedTags(s.local.row.GetProgress().GetCount()) > 0
+	if err == nil && s.rule.GetPull() && !s.matched && suspect {
+		return s.record(&adminv1.MirrorDifference{Repository: s.rule.GetRepositories(), Kind: kindUnknown, Reason: noMatches})
+	}
 	return err
 }
 
@@ -156,18 +164,11 @@ func (s *verification) compareRepository(ctx context.Context, r route) error {
 	if err != nil {
 		return s.recordError(ctx, r, "", err)
 	}
-	g, ctx := errgroup.WithContext(ctx)
-	g.SetLimit(concurrency)
-	for i := 0; i < len(sourceTags) && ctx.Err() == nil; i++ {
-		g.Go(func() error {
-			if err := s.retryRateLimited(ctx, func() error { return s.compareTag(ctx, r, sourceTags[i]) }); err != nil {
-				return s.recordError(ctx, r, sourceTags[i], err)
-			}
-			return nil
-		})
+	s.matched = s.matched || len(sourceTags) > 0
+	s.compared.Clear()
+	if err = s.compareTags(ctx, r, sourceTags, false); err == nil {
+		err = s.compareTags(ctx, r, sourceTags, true)
 	}
-	err = context.Cause(ctx)
-	err = cmp.Or(g.Wait(), err)
 	for _, tag := range targetTags {
 		if _, both := slices.BinarySearch(sourceTags, tag); err == nil && !both && !isAttachment(tag) {
 			err = s.record(&adminv1.MirrorDifference{Repository: r.local, Tag: tag, Kind: kindExtra})
@@ -176,12 +177,33 @@ func (s *verification) compareRepository(ctx context.Context, r route) error {
 	return err
 }
 
+// compareTags compares either the fallback tags or the other tags.
+func (s *verification) compareTags(ctx context.Context, r route, tags []string, fallback bool) error {
+	g, ctx := errgroup.WithContext(ctx)
+	g.SetLimit(concurrency)
+	for _, tag := range tags {
+		if ctx.Err() != nil || fallback != (meta.SubjectOfTag(tag) != "") {
+			continue
+		}
+		g.Go(func() error {
+			if err := s.retryRateLimited(ctx, func() error { return s.compareTag(ctx, r, tag) }); err != nil {
+				return s.recordError(ctx, r, tag, err)
+			}
+			return nil
+		})
+	}
+	err := context.Cause(ctx)
+	return cmp.Or(g.Wait(), err)
+}
+
 func (s *verification) compareTag(ctx context.Context, r route, tag string) error {
 	if d, ok := asDigest(tag); ok {
 		return s.comparePinned(ctx, r, d)
 	}
-	if subject, err := s.subjectOf(ctx, r, tag); err != nil || subject != "" { // attachments are compared with their image
+	if subject, err := s.subjectOf(ctx, r, tag); err != nil {
 		return err
+	} else if subject != "" {
+		return s.compareAttachments(ctx, r, tag, subject)
 	}
 	localValue, err := s.local.lookup(ctx, r.local, tag)
 	if err != nil {
@@ -204,14 +226,19 @@ func (s *verification) compareTag(ctx context.Context, r route, tag string) erro
 	switch {
 	case localValue.digest == "" || remoteValue.digest == "":
 		d.Kind = kindMissing
+	case localValue.digest != remoteValue.digest && meta.IsSignatureList(tag):
+		d.Kind = kindIncomplete
+		d.Reason, err = s.describeMissing(ctx, r, from.digest, tag)
 	case localValue.digest != remoteValue.digest:
 		d.Kind = kindDiffers
 		d.Newer, err = s.newerSide(ctx, r, tag, localValue, remoteValue)
 	case !s.tagsOnly:
 		d.Kind = kindIncomplete
-		d.Reason, err = s.describeMissing(ctx, r, localValue.digest)
+		d.Reason, err = s.describeMissing(ctx, r, localValue.digest, "")
 	}
 	switch {
+	case errors.Is(err, errHasSignatures):
+		return s.record(nil)
 	case err != nil:
 		return err
 	case localValue.digest == remoteValue.digest && d.GetReason() == "":
@@ -220,9 +247,27 @@ func (s *verification) compareTag(ctx context.Context, r route, tag string) erro
 	return s.record(d)
 }
 
+// compareAttachments compares the attachments of an image that the target has, unless they were compared with one of its tags.
+func (s *verification) compareAttachments(ctx context.Context, r route, tag string, subject meta.Digest) error {
+	if _, done := s.compared.Load(subject); done || s.tagsOnly {
+		return nil
+	}
+	if has, err := s.target.lookup(ctx, r.to, subject.String()); has.digest == "" {
+		return err
+	}
+	reason, err := s.describeMissing(ctx, r, subject, "")
+	if err != nil || reason == "" {
+		return err
+	}
+	return s.record(&adminv1.MirrorDifference{Repository: r.local, Tag: tag, Kind: kindIncomplete, Reason: reason})
+}
+
 // describeMissing describes what a copy of the image would add to the target, or returns "".
-func (s *verification) describeMissing(ctx context.Context, r route, d meta.Digest) (string, error) {
-	dryRun, err := s.transfer(ctx, r, d)
+func (s *verification) describeMissing(ctx context.Context, r route, d meta.Digest, tag string) (string, error) {
+	dryRun, err := s.transfer(ctx, r, d, tag)
+	if err == nil {
+		s.compared.Store(d, true)
+	}
 	if dryRun.Changed() {
 		return fmt.Sprintf("the target lacks layers (%d), platforms or referrers (%d), tags of signatures (%d)",
 			dryRun.Blobs+dryRun.Mounted, dryRun.Manifests, dryRun.Tags), err

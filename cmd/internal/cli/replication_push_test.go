@@ -258,9 +258,14 @@ func TestMirrorCopiesSignaturesPushedBeforeOrAfterImage(t *testing.T) {
 			listed(sbom, attach(sbom, "its signature"))
 			twice := w.push("team/app:"+signatureTag(index), "one two")
 			waitForMirrors()
-			w.push("team/app:"+signatureTag(index), "another")
-			waitForMirrors()
 			w.wantEqual(w.remote.Tag("team/app", signatureTag(index)), twice.Digest)
+			another := w.push("team/app:"+signatureTag(index), "another")
+			waitForMirrors()
+			merged, err := w.client.GetManifest(w.t.Context(), "team/app", signatureTag(index))
+			w.must(err)
+			for _, layer := range append(twice.Layers, another.Layers...) {
+				w.wantContains(string(merged.Body), layer.Digest.String())
+			}
 			w.wantEqual(w.status("dr").GetFailed(), 0)
 		})
 	}

@@ -165,15 +165,18 @@ func (rig *mirrorRig) do(format string, args ...any) uint64 {
 }
 
 // cli runs `pontoon mirror` with the arguments in line. A final "json" selects JSON output, and ~ is a space in an argument.
-func (rig *mirrorRig) cli(line string) (string, error) {
-	services, err := admin.New(admin.Config{Ledger: rig, Members: unusedServices{}, Membership: unusedServices{}, Trust: unusedServices{}, Collector: unusedServices{}, Backups: unusedServices{}, Mirrors: rig.m})
+func (rig *mirrorRig) cli(line string) (string, error) { return rig.command("mirror " + line) }
+
+// command is like cli for any command.
+func (rig *mirrorRig) command(line string) (string, error) {
+	services, err := admin.New(admin.Config{Ledger: rig, Members: unusedServices{}, Membership: unusedServices{}, Trust: unusedServices{}, Collector: unusedServices{}, Backups: unusedServices{}, Mirrors: rig.m, Pusher: rig.v2.Pusher()})
 	rig.must(err)
 	hc := &http.Client{Transport: remotetest.Transport(admin.Remote(services, trustedUser(func() string { return rig.as })))}
 	var out bytes.Buffer
 	a := newApp(stdio{strings.NewReader(""), &out, io.Discard}, testProcess())
 	a.printer = compactPrinter{a.printer, " ", time.TimeOnly}
 	useConnection(a, connection{http: hc, url: remotetest.URL})
-	args := strings.Fields("mirror " + line)
+	args := strings.Fields(line)
 	for i := range args {
 		args[i] = strings.ReplaceAll(args[i], "~", " ")
 	}

@@ -41,7 +41,11 @@ func newReplicationRun(a *app) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			if err := a.showf(m, "%s: %s", args[0], formatMirrorCount(m.GetLastRun().GetCount())); err != nil || m.GetFailed() == 0 {
+			err = a.showf(m, "%s: %s", args[0], formatMirrorCount(m.GetLastRun().GetCount()))
+			if m.GetFailed() == 0 && m.GetRule().GetPull() && m.GetState() == "failing" {
+				return fmt.Errorf("replication rule %s is failing: %s", args[0], m.GetReason())
+			}
+			if err != nil || m.GetFailed() == 0 {
 				return err
 			}
 			return fmt.Errorf("%s failed and will be retried: see `pontoon replication show %s`", verb.Count(m.GetFailed(), "tag"), args[0])

@@ -40,6 +40,7 @@ func (r *registry) newAdminAPI(mounts map[string]http.Handler) (http.Handler, er
 		Notifier:       r.notifier,
 		Fetcher:        r.proxy,
 		Images:         r.proxy,
+		Pusher:         r.oci.Pusher(),
 		Memory:         r.ociConfig.Memory,
 	}
 	c.Remotes, c.Store = r.remotes, r.imageConfigOpener()

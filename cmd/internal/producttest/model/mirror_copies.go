@@ -45,6 +45,22 @@ func settleMirrors(s *Site) {
 			}
 		}
 	}
+	for _, m := range s.Mirrors {
+		if m.stoppedMatching() {
+			s.world.Disrupted["mirrors"] = true
+		}
+	}
+}
+
+// stoppedMatching reports whether the mirror's project has lost all its tags, which the status may report as a problem.
+func (m *Mirror) stoppedMatching() (changed bool) {
+	for _, change := range m.Queue {
+		if change.Image != "" {
+			return false
+		}
+		changed = changed || change.Due > 0
+	}
+	return changed
 }
 
 // queueChange records how the last step has changed a tag.

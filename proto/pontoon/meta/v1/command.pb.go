@@ -4774,9 +4774,11 @@ type PutManifest struct {
 	// before version 4.
 	OptionalBlobs [][]byte `protobuf:"bytes,14,rep,name=optional_blobs,json=optionalBlobs,proto3" json:"optional_blobs,omitempty"`
 	// Set only with upload. Ignored before version 10.
-	Nature        ManifestNature `protobuf:"varint,20,opt,name=nature,proto3,enum=pontoon.meta.v1.ManifestNature" json:"nature,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Nature ManifestNature `protobuf:"varint,20,opt,name=nature,proto3,enum=pontoon.meta.v1.ManifestNature" json:"nature,omitempty"`
+	// Set only with upload. See Manifest.signature_hashes. Since version 12.
+	SignatureHashes [][]byte `protobuf:"bytes,21,rep,name=signature_hashes,json=signatureHashes,proto3" json:"signature_hashes,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *PutManifest) Reset() {
@@ -4912,6 +4914,13 @@ func (x *PutManifest) GetNature() ManifestNature {
 		return x.Nature
 	}
 	return ManifestNature_MANIFEST_NATURE_UNSPECIFIED
+}
+
+func (x *PutManifest) GetSignatureHashes() [][]byte {
+	if x != nil {
+		return x.SignatureHashes
+	}
+	return nil
 }
 
 // TagCondition is the precondition of a conditional tag write (META-6). At most one field is set.
@@ -6931,7 +6940,7 @@ const file_pontoon_meta_v1_command_proto_rawDesc = "" +
 	"\bMarkLost\x12\x16\n" +
 	"\x06digest\x18\x01 \x01(\fR\x06digest\x12\x14\n" +
 	"\x05store\x18\x02 \x01(\tR\x05store\x12\x10\n" +
-	"\x03key\x18\x03 \x01(\tR\x03key\"\xa4\x04\n" +
+	"\x03key\x18\x03 \x01(\tR\x03key\"\xcf\x04\n" +
 	"\vPutManifest\x12\x1e\n" +
 	"\n" +
 	"repository\x18\x01 \x01(\tR\n" +
@@ -6951,7 +6960,8 @@ const file_pontoon_meta_v1_command_proto_rawDesc = "" +
 	"\x04tags\x18\f \x03(\tR\x04tags\x12;\n" +
 	"\tcondition\x18\r \x01(\v2\x1d.pontoon.meta.v1.TagConditionR\tcondition\x12%\n" +
 	"\x0eoptional_blobs\x18\x0e \x03(\fR\roptionalBlobs\x127\n" +
-	"\x06nature\x18\x14 \x01(\x0e2\x1f.pontoon.meta.v1.ManifestNatureR\x06nature\">\n" +
+	"\x06nature\x18\x14 \x01(\x0e2\x1f.pontoon.meta.v1.ManifestNatureR\x06nature\x12)\n" +
+	"\x10signature_hashes\x18\x15 \x03(\fR\x0fsignatureHashes\">\n" +
 	"\fTagCondition\x12\x16\n" +
 	"\x06absent\x18\x01 \x01(\bR\x06absent\x12\x16\n" +
 	"\x06digest\x18\x02 \x01(\fR\x06digest\"\x8d\x01\n" +

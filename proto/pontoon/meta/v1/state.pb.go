@@ -2077,9 +2077,11 @@ type Manifest struct {
 	// Set if the manifest was copied here, and no client has pushed it again since. See meta.CopyOf. Since version 10.
 	Copy *ManifestCopy `protobuf:"bytes,40,opt,name=copy,proto3" json:"copy,omitempty"`
 	// Set only if large is true. Since version 10.
-	Nature        ManifestNature `protobuf:"varint,15,opt,name=nature,proto3,enum=pontoon.meta.v1.ManifestNature" json:"nature,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Nature ManifestNature `protobuf:"varint,15,opt,name=nature,proto3,enum=pontoon.meta.v1.ManifestNature" json:"nature,omitempty"`
+	// A hash of each layer's descriptor, for a large manifest that was pushed to cosign's .sig or .att tag. Since version 12.
+	SignatureHashes [][]byte `protobuf:"bytes,41,rep,name=signature_hashes,json=signatureHashes,proto3" json:"signature_hashes,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *Manifest) Reset() {
@@ -2201,6 +2203,13 @@ func (x *Manifest) GetNature() ManifestNature {
 		return x.Nature
 	}
 	return ManifestNature_MANIFEST_NATURE_UNSPECIFIED
+}
+
+func (x *Manifest) GetSignatureHashes() [][]byte {
+	if x != nil {
+		return x.SignatureHashes
+	}
+	return nil
 }
 
 // ManifestCopy describes how a manifest arrived in a repository, if its author did not push it there.
@@ -5481,7 +5490,7 @@ const file_pontoon_meta_v1_state_proto_rawDesc = "" +
 	"\n" +
 	"media_type\x18\x01 \x01(\tR\tmediaType\x12\x12\n" +
 	"\x04body\x18\x02 \x01(\fR\x04body\x12\"\n" +
-	"\frepositories\x18\x03 \x01(\x03R\frepositories\"\xe4\x03\n" +
+	"\frepositories\x18\x03 \x01(\x03R\frepositories\"\x8f\x04\n" +
 	"\bManifest\x12.\n" +
 	"\x06pushed\x18\x01 \x01(\v2\x16.pontoon.meta.v1.StampR\x06pushed\x12\x1c\n" +
 	"\tconfirmed\x18\x02 \x01(\x03R\tconfirmed\x12\x1d\n" +
@@ -5497,7 +5506,8 @@ const file_pontoon_meta_v1_state_proto_rawDesc = "" +
 	" \x01(\bR\x05large\x12%\n" +
 	"\x0eoptional_blobs\x18\v \x03(\fR\roptionalBlobs\x121\n" +
 	"\x04copy\x18( \x01(\v2\x1d.pontoon.meta.v1.ManifestCopyR\x04copy\x127\n" +
-	"\x06nature\x18\x0f \x01(\x0e2\x1f.pontoon.meta.v1.ManifestNatureR\x06nature\"\x87\x01\n" +
+	"\x06nature\x18\x0f \x01(\x0e2\x1f.pontoon.meta.v1.ManifestNatureR\x06nature\x12)\n" +
+	"\x10signature_hashes\x18) \x03(\fR\x0fsignatureHashes\"\x87\x01\n" +
 	"\fManifestCopy\x12\x1a\n" +
 	"\bexternal\x18\x01 \x01(\bR\bexternal\x12#\n" +
 	"\rpromoted_from\x18\x02 \x03(\tR\fpromotedFrom\x12\x1e\n" +

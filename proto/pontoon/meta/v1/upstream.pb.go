@@ -28,7 +28,9 @@ type UpstreamListing struct {
 	// the list is unknown.
 	List []byte `protobuf:"bytes,1,opt,name=list,proto3" json:"list,omitempty"`
 	// The fallback and cosign tags of the manifest that the upstream does not have.
-	AbsentTags    []string `protobuf:"bytes,2,rep,name=absent_tags,json=absentTags,proto3" json:"absent_tags,omitempty"`
+	AbsentTags []string `protobuf:"bytes,2,rep,name=absent_tags,json=absentTags,proto3" json:"absent_tags,omitempty"`
+	// The error for clients if the upstream's policy denies the manifest. Since version 12.
+	Denial        string `protobuf:"bytes,3,opt,name=denial,proto3" json:"denial,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -77,6 +79,13 @@ func (x *UpstreamListing) GetAbsentTags() []string {
 	return nil
 }
 
+func (x *UpstreamListing) GetDenial() string {
+	if x != nil {
+		return x.Denial
+	}
+	return ""
+}
+
 // RecordUpstream changes the UpstreamListing of a cached repository or manifest.
 type RecordUpstream struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
@@ -88,7 +97,9 @@ type RecordUpstream struct {
 	//	*RecordUpstream_List
 	//	*RecordUpstream_AbsentTag
 	//	*RecordUpstream_PresentTag
-	Response      isRecordUpstream_Response `protobuf_oneof:"response"`
+	Response isRecordUpstream_Response `protobuf_oneof:"response"`
+	// The new value of UpstreamListing.denial, in place of a response. Since version 12.
+	Denial        *string `protobuf:"bytes,6,opt,name=denial,proto3,oneof" json:"denial,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -171,6 +182,13 @@ func (x *RecordUpstream) GetPresentTag() string {
 	return ""
 }
 
+func (x *RecordUpstream) GetDenial() string {
+	if x != nil && x.Denial != nil {
+		return *x.Denial
+	}
+	return ""
+}
+
 type isRecordUpstream_Response interface {
 	isRecordUpstream_Response()
 }
@@ -200,11 +218,12 @@ var File_pontoon_meta_v1_upstream_proto protoreflect.FileDescriptor
 
 const file_pontoon_meta_v1_upstream_proto_rawDesc = "" +
 	"\n" +
-	"\x1epontoon/meta/v1/upstream.proto\x12\x0fpontoon.meta.v1\"F\n" +
+	"\x1epontoon/meta/v1/upstream.proto\x12\x0fpontoon.meta.v1\"^\n" +
 	"\x0fUpstreamListing\x12\x12\n" +
 	"\x04list\x18\x01 \x01(\fR\x04list\x12\x1f\n" +
 	"\vabsent_tags\x18\x02 \x03(\tR\n" +
-	"absentTags\"\xb0\x01\n" +
+	"absentTags\x12\x16\n" +
+	"\x06denial\x18\x03 \x01(\tR\x06denial\"\xd8\x01\n" +
 	"\x0eRecordUpstream\x12\x1e\n" +
 	"\n" +
 	"repository\x18\x01 \x01(\tR\n" +
@@ -214,9 +233,11 @@ const file_pontoon_meta_v1_upstream_proto_rawDesc = "" +
 	"\n" +
 	"absent_tag\x18\x04 \x01(\tH\x00R\tabsentTag\x12!\n" +
 	"\vpresent_tag\x18\x05 \x01(\tH\x00R\n" +
-	"presentTagB\n" +
+	"presentTag\x12\x1b\n" +
+	"\x06denial\x18\x06 \x01(\tH\x01R\x06denial\x88\x01\x01B\n" +
 	"\n" +
-	"\bresponseBBZ@github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1;metav1b\x06proto3"
+	"\bresponseB\t\n" +
+	"\a_denialBBZ@github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1;metav1b\x06proto3"
 
 var (
 	file_pontoon_meta_v1_upstream_proto_rawDescOnce sync.Once

@@ -1,0 +1,62 @@
+package proxy
+
+import (
+	"context"
+	"errors"
+	"io"
+	"maps"
+	"slices"
+
+	godigest "github.com/opencontainers/go-digest"
+
+	"github.com/pontoon-registry/pontoon/blobs/remote"
+	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/health"
+)
+
+// upstreamWorks reports whether the upstream serves pulls from an image's repository. Otherwise the image is not evicted by age,
+// because it could not be fetched again. A scan probes each repository once, and none after the upstream has failed to respond.
+func (s *evictionScan) upstreamWorks(ctx context.Context, img image) bool {
+	down := s.failure != nil && responseOf(s.failure).Status == 0
+	if works, known := s.probed[img.repository]; known || down {
+		return works
+	}
+	health.Allow(ctx, upstreamTimeout)
+	ctx, cancel := context.WithTimeout(ctx, upstreamTimeout)
+	defer cancel()
+	err := s.probePull(ctx, img)
+	s.probed[img.repository] = err == nil
+	if err != nil {
+		s.failure = err
+	}
+	if !errors.Is(ctx.Err(), context.Canceled) && (err != nil || s.failure == nil) {
+		s.recordHealth(ctx, s.proxy, err)
+	}
+	return err == nil
+}
+
+// probePull requests an image's manifest and the start of one blob, without using up a pull limit. A withdrawn image is no failure.
+func (s *evictionScan) probePull(ctx context.Context, img image) (err error) {
+	f := &fetcher{Proxy: s.Proxy}
+	if f.client, err = s.cfg.Upstream(ctx, s.proxy.GetRemote()); err != nil {
+		return err
+	}
+	err = s.viewLocal(ctx, func(v *meta.View) error {
+		f.from, _ = v.Proxies().Of(img.repository) // nil if the cache may no longer fetch the repository
+		return nil
+	})
+	if err != nil || f.from == nil || img.Digest == "" {
+		return errors.Join(err, f.client.Ping(ctx))
+	}
+	err = f.probeManifest(ctx, img.Digest, func() bool { return f.client.Budget().Remaining == 0 }) // no limit, or none left to use up
+	if blobs := slices.Sorted(maps.Keys(img.Blobs)); err == nil && len(blobs) > 0 {
+		var in io.ReadCloser
+		if in, _, err = f.client.OpenBlob(ctx, f.from.Upstream, godigest.Digest(blobs[0].String()), 0); err == nil {
+			return in.Close()
+		}
+	}
+	if errors.Is(err, remote.ErrNotFound) || f.isPolicyDenial(err) {
+		return nil
+	}
+	return err
+}

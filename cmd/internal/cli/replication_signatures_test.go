@@ -1,0 +1,204 @@
+package cli
+
+import (
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/opencontainers/go-digest"
+	v1 "github.com/opencontainers/image-spec/specs-go/v1"
+
+	"github.com/pontoon-registry/pontoon/blobs/remote"
+	"github.com/pontoon-registry/pontoon/blobs/remotetest"
+	"github.com/pontoon-registry/pontoon/meta"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+const allTagsImmutable = `apply_policy {revision: 1 sections: "protect" policy {protections {name: "all" repositories: "**" tags: "*" move: "nobody"}}}`
+
+// wantSignatures checks that a tag has exactly one layer for each word, in any order.
+func (rig *mirrorRig) wantSignatures(repository, tag, words string) {
+	rig.t.Helper()
+	m, err := rig.registry.GetManifest(rig.t.Context(), repository, tag)
+	rig.must(err)
+	var list v1.Manifest
+	rig.must(json.Unmarshal(m.Body, &list))
+	rig.wantEqual(len(list.Layers), len(strings.Fields(words)))
+	for word := range strings.FieldsSeq(words) {
+		if !slices.ContainsFunc(list.Layers, func(l v1.Descriptor) bool { return l.Digest == digest.FromString(word) }) {
+			rig.t.Errorf("%s lacks the signature %q", repository, word)
+		}
+	}
+}
+
+func TestTwoWayMirrorsConvergeOnTheUnionOfSignatures(t *testing.T) {
+	for name, rules := range twoWayRules {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				r := newMirrorRing(t, 2)
+				a, b := r.all[0], r.all[1]
+				im := a.push("team/app:latest", "image")
+				lists := map[string]string{"team/app": signatureTag(im), "team/detached": remote.FallbackTag(im.Digest) + ".att"}
+				for repository, tag := range lists {
+					a.push(repository+":"+tag, "both a")
+					b.push(repository+":"+tag, "both b")
+				}
+				a.do(allTagsImmutable)
+				r.create(rules)
+				r.wantConverged(t)
+				for repository, tag := range lists {
+					a.wantSignatures(repository, tag, "both a b")
+					a.wantEqual(a.tag(repository, tag), b.tag(repository, tag))
+				}
+				a.wantOutput("verify m0")
+			})
+		})
+	}
+}
+
+func TestPullMirrorMergesSignaturesAndVerifyRequiresThem(t *testing.T) {
+	for _, image := range []string{"tagged", "untagged", "absent"} {
+		withMirrorRig(t, plainRegistry, func(w *mirrorRig) {
+			w.remote.AddImage("app", "other", []byte("other"))
+			im := w.remote.AddImage("app", "v1", []byte("image"))
+			w.wantOutput("create team/in far:app team/app --overwrite never")
+			w.wantOutput("run team/in")
+			if image != "tagged" {
+				w.remote.Remove("app", map[string]string{"untagged": "v1", "absent": im.Digest.String()}[image])
+			}
+			w.remote.AddImage("app", signatureTag(im), []byte("vendor"))
+			w.push("team/app:"+signatureTag(im), "company")
+			w.wantFailure("verify team/in", "incomplete", "1 different")
+			w.wantOutput("run team/in")
+			w.wantSignatures("team/app", signatureTag(im), "vendor company")
+			w.wantOutput("verify team/in")
+			downloads := w.remote.Count(http.MethodGet, "/manifests/sha256:")
+			w.wantOutput("run team/in")
+			w.wantEqual(w.remote.Count(http.MethodGet, "/manifests/sha256:"), downloads)
+		})
+	}
+}
+
+func TestPullMirrorReportsARepositoryThatTheCatalogHides(t *testing.T) {
+	withMirrorRig(t, plainRegistry, func(w *mirrorRig) {
+		w.remote.AddImage("a", "v1")
+		w.remote.AddImage("b", "v1")
+		w.push("team/own:v1", "own")
+		w.wantOutput("create team/in far:** team/**")
+		w.wantOutput("run team/in")
+		w.remote.Fail("", "_catalog", 0, func(rw http.ResponseWriter, _ *http.Request, _ http.Handler) {
+			fmt.Fprint(rw, `{"repositories":["a"]}`)
+		})
+		allow := w.remote.Fail("", "/v2/b/", 0, remotetest.Status(403))
+		w.wantFailure("verify team/in", "team/b", "unknown")
+		w.wantFailure("run team/in")
+		w.wantContains(w.advice(), "failed tags (1)")
+		allow()
+		w.remote.Fail("", "/v2/b/", 0, remotetest.Status(404))
+		w.wantOutput("run team/in")
+		w.wantOutput("verify team/in")
+	})
+}
+
+func TestMirrorThatStopsMatchingIsFailingUnderANewLeader(t *testing.T) {
+	withMirrorRig(t, plainRegistry, func(w *mirrorRig) {
+		w.wantOutput("create team/in far:up/** team/**")
+		w.wantOutput("create out base/** far:")
+		w.wantOutput("run team/in")
+		w.wantEqual(w.advice(), "")
+		w.remote.AddImage("up/app", "v1")
+		w.push("base/app:v1", "base")
+		w.wantOutput("run team/in")
+		waitForMirrors()
+		w.remote.Remove("up/app", "v1")
+		w.do(`delete_repository {repository: "base/app" limit: 1000}`)
+		w.wantFailure("run team/in", "no repository or tag")
+		w.wantFailure("verify team/in", "no repository or tag")
+		w.restartLeader()
+		waitForMirrors()
+		w.wantContains(w.advice(), "team/in is failing", "out is failing")
+		w.remote.AddImage("up/app", "v2")
+		w.push("base/app:v1", "base")
+		w.wantOutput("run team/in")
+		w.wantEqual(w.advice(), "")
+	})
+}
+
+func TestPromotionMergesSignatures(t *testing.T) {
+	withMirrorRig(t, plainRegistry, func(w *mirrorRig) {
+		w.do(allTagsImmutable)
+		tag := signatureTag(w.push("team/dev:v1", "image"))
+		w.push("team/dev:"+tag, "ci")
+		w.push("team/prod:"+tag, "review")
+		_, err := w.command("promote team/dev:v1 team/prod:v1")
+		w.must(err)
+		w.wantSignatures("team/prod", tag, "ci review")
+		w.wantSignatures("team/dev", tag, "ci")
+	})
+}
+
+func TestPromotionEvaluatesPoliciesAfterTheMerge(t *testing.T) {
+	withEachProdPolicy(t, func(w *mirrorRig) {
+		im := w.push("team/dev:v1", "image")
+		w.storeScanReport("team/dev", im, `add {id: "CVE-1" severity: SEVERITY_HIGH}`)
+		w.push("team/dev:"+signatureTag(im), "ci")
+		w.push("team/app:"+signatureTag(im), "review")
+		_, err := w.command("promote team/dev:v1 team/app:prod --dry-run")
+		w.must(err)
+		w.wantSignatures("team/app", signatureTag(im), "review")
+		_, err = w.command("promote team/dev:v1 team/app:prod")
+		w.wantContains(fmt.Sprint(err), "CVE-1")
+		w.wantSignatures("team/app", signatureTag(im), "ci review")
+		w.wantEqual(w.tag("team/app", "prod"), "")
+	})
+}
+
+func TestRestoreToAnIndexKeepsLaterSignatures(t *testing.T) {
+	for _, c := range []struct{ later, then string }{{"old new", ""}, {"new", ""}, {"old new", "tag delete team/**:v* --yes"}} {
+		withMirrorRig(t, plainRegistry, func(w *mirrorRig) {
+			settings := meta.DefaultSettings()
+			settings.Trash = &metav1.Trash{Keep: int64(time.Hour)}
+			w.must(w.Configure(w.t.Context(), settings))
+			tag := signatureTag(w.push("team/app:v1", "image"))
+			w.push("team/app:"+tag, "old")
+			index := w.do(`put_remote {remote {name: "mark" url: %q}}`, remotetest.URL)
+			w.push("team/app:"+tag, c.later)
+			if c.then != "" {
+				_, err := w.command(c.then)
+				w.must(err)
+			}
+			_, err := w.command(fmt.Sprintf("repo restore team/app --to %d --overwrite --yes", index))
+			w.must(err)
+			w.wantSignatures("team/app", tag, "old new")
+		})
+	}
+}
+
+func TestProtectionAcceptsNewSignaturesAfterADeletionAndInLargeLists(t *testing.T) {
+	withMirrorRig(t, plainRegistry, func(w *mirrorRig) {
+		w.do(allTagsImmutable)
+		tag := signatureTag(w.push("team/app:v1", "image"))
+		first := w.push("team/app:"+tag, "payload")
+		sign := func(signers string) error {
+			var list v1.Manifest
+			w.must(json.Unmarshal(first.Body, &list))
+			list.Layers = slices.Repeat(list.Layers, len(signers))
+			for i, signer := range signers {
+				list.Layers[i].Annotations = map[string]string{"signature": strings.Repeat(string(signer), 40_000)}
+			}
+			body, err := json.Marshal(list)
+			w.must(err)
+			return w.registry.PutManifest(w.t.Context(), "team/app", tag, remote.Manifest{MediaType: first.MediaType, Body: body})
+		}
+		w.remove("team/app", tag)
+		for _, signers := range []string{"a", "ab", "abc"} {
+			w.wantEqual(sign(signers), nil)
+		}
+		w.wantContains(fmt.Sprint(sign("abd")), "holds signatures")
+	})
+}

@@ -1,0 +1,25 @@
+package meta
+
+import (
+	"strings"
+	"testing"
+)
+
+func TestSignaturesAreMergedWithoutDecodingUnknownFields(t *testing.T) {
+	part := []byte(`{"layers":[{"digest":"a","annotations":{"b":"1","c":"2"}}]}`)
+	whole := []byte(`{"layers":[{"annotations":{"c":"2","b":"1"}, "digest":"a"},{"digest":"b","x":[` + strings.Repeat(`{"":{}},`, 5000) + "0]}]}")
+	allocations := testing.AllocsPerRun(1, func() {
+		u, err := MergeSignatures(part, whole)
+		if err != nil || u.InTarget || !u.InSource || !strings.Contains(string(u.Config), `"diff_ids":["a","b"]`) {
+			t.Errorf("expected a strict superset with a diff ID for each layer, got %s, %v", u.Config, err)
+		}
+	})
+	if allocations > 1000 {
+		t.Errorf("got %v allocations", allocations)
+	}
+	for _, other := range []string{`{"manifests":[]}`, `{"layers":[],"Layers":[]}`, `null`} {
+		if _, err := MergeSignatures(part, []byte(other)); err == nil {
+			t.Errorf("merged %s", other)
+		}
+	}
+}
