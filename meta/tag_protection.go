@@ -53,7 +53,7 @@ func (g Guard) SetTagFrom(from, tag string, d Digest) error {
 	case row != nil && Digest(row.GetDigest()) == d:
 		return g.check(policy.Create, tag, nil, "")
 	case row != nil && g.addsSignature(tag, Digest(row.GetDigest()), from, d),
-		row == nil && isList && r.has(tombstoneKey(g.repository, tag)):
+		row == nil && isList && r.read(tombstoneKey(g.repository, tag), tombstone) && Digest(tombstone.GetDigest()) != d:
 		return cmp.Or(g.check(policy.Sign, tag, nil, ""), fromPolicyError(g.rights, g.rights.Unprotected(g.repository, tag, policy.Sign)))
 	case row != nil:
 		return g.check(policy.Move, tag, nil, "it is "+Digest(row.GetDigest()).String())
