@@ -66,6 +66,8 @@ func (d *drill) run(ctx context.Context, op model.Op) error {
 		return &model.Violation{Invariant: drillPossible, Op: model.Op{Kind: d.layout}, Detail: err.Error()}
 	}
 	switch op.Kind {
+	case "maintain":
+		return d.maintain(ctx, op.Mode)
 	case "misconfigure":
 		return d.misconfigure(ctx, op.Mode)
 	case "damage":
@@ -197,5 +199,5 @@ func drillKinds() (kinds []string) {
 			kinds = append(kinds, layout+"/"+mode)
 		}
 	}
-	return kinds
+	return append(kinds, model.Procedures[model.WithReplica]...)
 }

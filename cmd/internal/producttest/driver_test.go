@@ -29,6 +29,7 @@ func allExecutors() executorTable {
 		pinExecutors, freezeExecutors, quotaExecutors, retentionExecutors, storageExecutors, reportExecutors,
 		policyExecutors, promotionExecutors, cacheExecutors, mirrorExecutors, applyExecutors, backupExecutors, offboardingExecutors,
 		userExecutors, importedExecutors, renameExecutors, regionExecutors,
+		webhookExecutors, descriptionExecutors, remoteExecutors, rescanExecutors, minAgeExecutors, backupFileExecutors,
 	} {
 		add(executors)
 	}
@@ -76,7 +77,7 @@ func siteConfig(ops []model.Op) site.Config {
 	settings := func() map[string]string {
 		return map[string]string{
 			"trash.keep": model.TrashKeep.String(), "gc.grace": model.GCGrace.String(), "gc.delay": model.GCDelay.String(),
-			"harborapi.enabled": "true",
+			"harborapi.enabled": "true", "notifications.retrytimeout": "10s",
 		}
 	}
 	config := site.Config{Users: []string{"ann", "ben", model.FileUser}, Settings: settings(), PeerSettings: settings()}
@@ -84,8 +85,8 @@ func siteConfig(ops []model.Op) site.Config {
 		return slices.ContainsFunc(ops, func(op model.Op) bool { return op.Kind == kind })
 	}
 	layout := layoutOf(ops)
-	config.Scanner = uses("set-vulnerability-rule")
-	config.Settings["backup.enabled"] = strconv.FormatBool(uses("backup") || layout != "")
+	config.Scanner = uses("set-vulnerability-rule") || uses("rescan")
+	config.Settings["backup.enabled"] = strconv.FormatBool(uses("backup") || uses("expire-backups") || layout != "")
 	config.Settings["console.enabled"] = "true"
 	if uses("add-regions") || layout == model.WithRegions {
 		maps.Copy(config.Settings, regionSettings)
@@ -119,6 +120,7 @@ func (d *driver) step(ctx context.Context, op model.Op) error {
 			return err
 		}
 	}
+	d.updateScanner()
 	if err := d.settle(ctx, op); err != nil {
 		return err
 	}
@@ -186,6 +188,9 @@ func (d *driver) execute(ctx context.Context, op model.Op) error {
 	c.client = c.clientOf(op.User)
 	if time.Since(d.started) > d.model.Now+settleTime && op.Kind != "list-fetched" { // see settle
 		d.advance(0)
+	}
+	if !d.model.Predicts(op) {
+		return nil
 	}
 	values, err := run(ctx, c)
 	result := model.Result{Outcome: outcomeOf(err), Values: values, Detail: c.detail}

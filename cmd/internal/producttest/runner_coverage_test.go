@@ -61,6 +61,7 @@ func methodGaps(all []string, called map[string]bool, excuses []methodExcuse) (g
 
 // pairGaps describes the pairs of features that never touched the same image.
 func pairGaps(features []model.Feature, pairs map[[2]string]int) (gaps []string) {
+	features = slices.DeleteFunc(slices.Clone(features), func(f model.Feature) bool { return f.Extends != "" })
 	for _, a := range features {
 		for _, b := range features {
 			if a.Name < b.Name && pairs[[2]string{a.Name, b.Name}] == 0 {
@@ -96,7 +97,8 @@ func TestGapsInTheCoverageAreFound(t *testing.T) {
 	excuses := []methodExcuse{{"S", "Excused Both Removed", "a reason"}, {"S", "NoReason", ""}}
 	got := slices.Concat(
 		methodGaps(all, map[string]bool{"S/Called": true, "S/Both": true}, excuses),
-		pairGaps([]model.Feature{{Name: "c"}, {Name: "a"}, {Name: "b"}}, map[[2]string]int{{"a", "b"}: 1, {"b", "c"}: 1}),
+		pairGaps([]model.Feature{{Name: "c"}, {Name: "a"}, {Name: "b"}, {Name: "d", Extends: "a"}},
+			map[[2]string]int{{"a", "b"}: 1, {"b", "c"}: 1}),
 	)
 	want := []string{"S/Both is called", "S/Removed is called or does not exist", "S/New was never", "S/NoReason was never", "a and c never"}
 	if !slices.EqualFunc(got, want, strings.HasPrefix) {

@@ -16,22 +16,7 @@ var excusedMethods = []methodExcuse{
 
 	// These methods change neither images nor the access to them.
 	{"LockService", "AcquireLock RenewLock ReleaseLock ListLocks", "make chaos checks locks against its own model"},
-	{"DescriptionService", "SetDescription", "stores text that no other feature reads"},
-	{"FeedService", "WatchEvents", "the model has no events"},
-	{"WebhookService", "CreateWebhook ListWebhooks RemoveWebhook TestWebhook ResendEvents", "the model has no events"},
-	{"WebhookUpdateService", "UpdateWebhook", "the model has no events"},
+	{"FeedService", "WatchEvents", "the model checks events through webhooks"},
 	{"ObjectSourceService", "GetObjectSources", "the model does not track which source manages an object"},
 	{"MirrorService", "VerifyMirror", "the model compares both sites itself"},
-	{"VerdictService", "ExplainVerdict", "the model checks the decisions, not their explanations"},
-
-	// These methods are gaps in the model.
-	{"ProjectService", "SetProjectRobot", "only apply changes the role of a robot"},
-	{"RemoteService", "ChangeRemote CheckRemote RemoveRemote", "all remotes name the second site, with a fixed login"},
-	{"MinAgeService", "ReleaseImage", "the caches have no minimum age"},
-	{"SecurityService", "RequestScan", "the vulnerabilities of an image never change"},
-	{"ScrubService", "CancelScrub", "a pass ends within one step"},
-	{"StorageService", "ApproveReplicaDeletions SwapStores", "nothing expires in the replica, and the stores are never swapped"},
-	{"SnapshotService", "ReadSnapshot CompleteSnapshot", "backups are saved only to the backup location"},
-	{"SnapshotService", "RetireSnapshot", "every backup stays restorable"},
-	{"CollectionService", "GiveUpRestore", "every backup stays restorable"},
 }

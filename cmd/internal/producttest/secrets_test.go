@@ -11,6 +11,7 @@ import (
 	"github.com/pontoon-registry/pontoon/cmd/internal/producttest/model"
 	"github.com/pontoon-registry/pontoon/cmd/internal/producttest/site"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
 // login is a robot's secret or a personal token.
@@ -20,6 +21,11 @@ func secretsExecutors(executors executorTable) {
 	executors["create-robot"] = func(ctx context.Context, c *call) ([]string, error) {
 		res, err := c.access().CreateRobot(ctx, &adminv1.CreateRobotRequest{Name: c.Name, Role: c.Role, Lifetime: c.ttl()})
 		return c.keepSecret(ctx, res.GetIssued(), err)
+	}
+	executors["set-robot"] = func(ctx context.Context, c *call) ([]string, error) {
+		project, name, _ := strings.Cut(c.Name, "/")
+		robot := &metav1.ProjectRobot{Name: name, Role: c.Role}
+		return done(c.projects().SetProjectRobot(ctx, &adminv1.SetProjectRobotRequest{Project: project, Robot: robot}))
 	}
 	executors["rotate-robot"] = func(ctx context.Context, c *call) ([]string, error) {
 		res, err := c.access().RotateRobot(ctx, &adminv1.RotateRobotRequest{Name: c.Name, Overlap: c.ttl(), Lifetime: durationpb.New(0)})

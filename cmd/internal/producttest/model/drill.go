@@ -21,17 +21,23 @@ var (
 		WithReplica: {"disks", "bucket", "site", "prune-replica"},
 		WithRegions: {"disks", "regional_store", "declare-lost", "remove-region"},
 	}
+	// Procedures has the modes of the operation maintain for each layout.
+	Procedures = map[string][]string{
+		WithReplica: {"cancel-scrub", "swap-stores", "approve-deletions"},
+		WithRegions: {"cancel-scrub"},
+	}
 	// Damages lists the modes of the operation damage.
 	Damages = []string{"delete", "truncate", "corrupt", "unreadable"}
 )
 
 // IsDrill reports whether op belongs to the drill at the end of a run. The model generates these operations, but predicts nothing:
 //
+//   - maintain follows the procedure Mode of the manual, and checks its effect.
 //   - misconfigure restarts the site with the risky settings Mode.
 //   - damage applies Mode to the files From in the store Name.
 //   - lose inflicts the loss Mode if the product promises to survive it. Name is the store that is lost, if any.
 func (op Op) IsDrill() bool {
-	return op.Kind == "misconfigure" || op.Kind == "damage" || op.Kind == "lose"
+	return op.Kind == "maintain" || op.Kind == "misconfigure" || op.Kind == "damage" || op.Kind == "lose"
 }
 
 // useStores gives the main site backups and the layout Mode from its start. It must be the first operation.
@@ -60,6 +66,7 @@ func (g *Gen) drill(layout string) (ops []Op) {
 	if layout == WithReplica {
 		stores = []string{HomeRegion, ReplicaStore}
 	}
+	ops = g.maintenance(layout)
 	for round := range drillRounds {
 		if g.chance(15) {
 			ops = append(ops, Op{Kind: "misconfigure", Mode: "no-scrub"})
@@ -77,6 +84,17 @@ func (g *Gen) drill(layout string) (ops []Op) {
 			ops = append(ops, Op{Kind: "damage", Name: store, From: files, Mode: pick(g, Damages...)})
 		}
 		ops = append(ops, loss)
+	}
+	return ops
+}
+
+// maintenance returns the procedures of an even seed in a random order. Changes of the model do not change which seeds have them.
+func (g *Gen) maintenance(layout string) (ops []Op) {
+	if g.seed < firstExtendedSeed || g.seed%2 != 0 {
+		return nil
+	}
+	for _, i := range g.Perm(len(Procedures[layout])) {
+		ops = append(ops, Op{Kind: "maintain", Mode: Procedures[layout][i]})
 	}
 	return ops
 }

@@ -5,6 +5,9 @@ import (
 	"slices"
 )
 
+// firstExtendedSeed is the lowest seed that may have webhooks, descriptions, maintenance, and features that extend others.
+const firstExtendedSeed = 80_000
+
 // Feature is a part of the product: its operations, and its effects on the operations of other features. All functions are optional.
 type Feature struct {
 	Name   string
@@ -12,6 +15,8 @@ type Feature struct {
 	Kinds  []Kind
 	// FirstSeed is the lowest seed that may enable the feature. Lower seeds generate the same operations as without it.
 	FirstSeed uint64
+	// Extends names an earlier feature of which this is a part. It is enabled with that feature, and forms no pairs of its own.
+	Extends string
 
 	// Setup returns the operations with which a run starts if the feature is enabled.
 	Setup func(g *Gen) []Op
@@ -23,6 +28,8 @@ type Feature struct {
 	CheckPull func(s *Site, p *Prediction, op Op, image string)
 	// Intercept may predict an operation of another feature in its place, and then returns true.
 	Intercept func(s *Site, p *Prediction, op Op) bool
+	// Amend adds the feature's reasons and effects to the finished prediction of any operation.
+	Amend func(s *Site, p *Prediction, op Op)
 	// Settle applies what time and background jobs must have done.
 	Settle func(s *Site)
 	// Reserved reports whether a project has a setting that only a registry-wide admin may delete.
@@ -44,6 +51,8 @@ type Kind struct {
 	Generate func(g *Gen) Op
 	// Workflow, if set, replaces Generate. It emits a series of operations of other kinds, which single choices would rarely produce.
 	Workflow func(g *Gen)
+	// Needs, if set, reports whether the operation can be predicted in this state. Otherwise it is left out.
+	Needs func(s *Site, op Op) bool
 	// Predict fills in the prediction. Only Prediction.Commit may change the state. It is nil if Generate returns only other kinds.
 	Predict func(s *Site, p *Prediction, op Op)
 }
@@ -56,6 +65,8 @@ func Features() []Feature {
 		pinsFeature(), freezesFeature(), quotasFeature(), retentionFeature(), collectionFeature(),
 		signaturesFeature(), scansFeature(), promotionFeature(), mirrorsFeature(), applyFeature(), backupFeature(),
 		usersFeature(), offboardingFeature(), importedFeature(), renamesFeature(), regionsFeature(),
+		robotRolesFeature(), remotesFeature(), rescansFeature(), minAgeFeature(), backupFilesFeature(), webhooksFeature(),
+		descriptionsFeature(),
 	}
 }
 

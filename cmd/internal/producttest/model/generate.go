@@ -23,6 +23,10 @@ func Generate(seed uint64, steps int) []Op {
 	g := &Gen{Rand: rand.New(rand.NewPCG(seed, 0)), Site: w.Sites[0], seed: seed, enabled: map[string]bool{}}
 	share := pick(g, 25, 50, 75)
 	for _, f := range w.features {
+		if f.Extends != "" {
+			g.enabled[f.Name] = seed >= f.FirstSeed && g.enabled[f.Extends]
+			continue
+		}
 		g.enabled[f.Name] = seed >= f.FirstSeed && (f.Always || g.chance(share))
 	}
 	g.chooseLayout()
@@ -66,6 +70,9 @@ func (g *Gen) next(k Kind) {
 		if op.User == "" {
 			op.User = g.user()
 		}
+		if !w.Predicts(op) {
+			continue
+		}
 		p := w.predict(op)
 		guarded := len(p.reasons) == 1 && !slices.Contains([]Invariant{Permissions, Revocation, Absent}, p.reasons[0])
 		if len(p.reasons) == reasons || (guarded && g.chance(40)) || (reasons > 0 && g.chance(5)) {
@@ -88,6 +95,10 @@ func (g *Gen) some(percent int, kinds ...string) {
 func (g *Gen) emit(ops ...Op) {
 	w := g.Site.world
 	for _, op := range ops {
+		if !w.Predicts(op) { // The real run may have the state, because rejected operations change it too.
+			g.ops = append(g.ops, op)
+			continue
+		}
 		for _, part := range op.Parts() {
 			if p := w.predict(part); !p.Refused() {
 				p.apply(Result{Outcome: OK, Values: p.values})
@@ -109,6 +120,11 @@ func prefer[T any](g *Gen, likely []T, others ...T) T {
 }
 
 func (g *Gen) chance(percent int) bool { return g.IntN(100) < percent }
+
+// firstPush returns a push for a setup that needs an image.
+func (g *Gen) firstPush() Op {
+	return Op{Kind: "push", User: Operator, Repo: Repos[0], Tag: pick(g, Tags...), Image: pick(g, platforms...)}
+}
 
 func (g *Gen) user() string { return pick(g, g.Site.users()...) }
 

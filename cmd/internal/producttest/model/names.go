@@ -21,6 +21,9 @@ var (
 	Taggable = []string{"a", "b", "c", "ab", "bc"}
 )
 
+// platforms lists the taggable images that are no index.
+var platforms = []string{"a", "b", "c"}
+
 // LayerSize is the size of each layer. All other blobs of a project must together be smaller than half of it.
 const LayerSize = 32 << 10
 

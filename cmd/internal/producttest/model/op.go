@@ -114,6 +114,17 @@ func (p *Prediction) Expect(promise Invariant, values ...string) {
 // Allow adds values that a successful result may have.
 func (p *Prediction) Allow(values ...string) { p.optional = append(p.optional, values...) }
 
+// afterCommit adds an effect of a successful operation.
+func (p *Prediction) afterCommit(effect func()) {
+	commit := p.Commit
+	p.Commit = func(r Result) {
+		if commit != nil {
+			commit(r)
+		}
+		effect()
+	}
+}
+
 // compare returns the invariant that the result violates, if any, and the expected result.
 func (p *Prediction) compare(r Result) (Invariant, string) {
 	switch {

@@ -5,7 +5,7 @@ import (
 	"strings"
 )
 
-// Severities has the severity of the vulnerability that the scanner finds in each image. All have the same ID.
+// Severities has the severity of the vulnerability that the scanner first finds in each image. All have the same ID.
 var Severities = map[string]string{"b": "Medium", "c": "Critical"}
 
 func scansFeature() Feature {
@@ -79,7 +79,7 @@ func (s *Site) vulnerable(rule PolicyRule, repo, image string) bool {
 	}
 	order := strings.Fields("Medium High Critical")
 	return slices.ContainsFunc(withChildren(image), func(platform string) bool {
-		return slices.Index(order, Severities[platform]) >= slices.Index(order, rule.Severity)
+		return slices.Index(order, s.Findings[platform]) >= slices.Index(order, rule.Severity)
 	})
 }
 

@@ -1,11 +1,16 @@
 package model
 
 import (
+	"maps"
 	"time"
 )
 
 // Content is the state that a restore from a backup takes from the chosen point in time.
 type Content struct {
+	Webhooks map[string]*Webhook
+	Remotes  map[string]string // the user of each spare remote
+	Findings map[string]string // Severities, as rescans have changed them
+
 	Repos     map[string]*Repo
 	Deleted   map[string][]*Repo // deleted repositories, oldest first
 	Freezes   map[string]Freeze
@@ -24,6 +29,7 @@ type Content struct {
 
 func newContent() Content {
 	return Content{
+		Webhooks: map[string]*Webhook{}, Remotes: map[string]string{}, Findings: maps.Clone(Severities),
 		Repos: map[string]*Repo{}, Deleted: map[string][]*Repo{}, Freezes: map[string]Freeze{},
 		Quotas: map[string]Quota{}, Retention: map[string]RetentionRule{},
 		Caches: map[string]*Cache{}, Mirrors: map[string]*Mirror{}, Scanned: map[string]bool{}, ScanMayFail: map[string]bool{},
@@ -39,6 +45,9 @@ type Repo struct {
 	Dropped   []string        // deleted manifests that the trash may have
 	Pins      map[string]Pin
 	Cached    *Cached // nil unless a cache has filled the repository
+
+	Description string
+	mayInherit  []string // the descriptions that the last step may have left
 
 	// A deleted repository has the time of its deletion, its deadline in the trash, and the rules at its deletion.
 	Ended, Until time.Duration

@@ -70,6 +70,9 @@ type Site struct {
 	retryEnd  time.Duration            // the end of the background retries after a pull during an outage
 	copies    map[string]*tagCopy      // by REPOSITORY:TAG
 	firstCopy time.Duration            // no copy is due earlier
+	covered   []string                 // the events that the running webhooks covered at the last list-deliveries
+	aged      map[string]*agedRepo
+	files     map[string]*backupFile
 }
 
 // New returns the state of new sites, in which only Operator has permissions.
@@ -88,6 +91,7 @@ func New() *World {
 			leftovers: map[string][]string{}, graces: map[string]grace{}, plans: map[string]*plan{}, runs: map[string]time.Duration{},
 			uncached: map[string][]string{}, lookups: map[string]time.Duration{},
 			retried: map[string]string{}, newTags: map[string]string{}, limited: map[string]time.Duration{},
+			aged: map[string]*agedRepo{}, files: map[string]*backupFile{},
 			garbage: garbage{keptUntil: map[string]time.Duration{}, marked: map[string]time.Duration{}},
 		}
 	}
@@ -112,16 +116,28 @@ func (w *World) Step(op Op, r Result) *Violation {
 	return nil
 }
 
+// Predicts reports whether the state has what an operation needs. Step accepts no other operation.
+func (w *World) Predicts(op Op) bool {
+	needs := w.kinds[op.Kind].Needs
+	return needs == nil || needs(w.Sites[op.Site], op)
+}
+
 func (w *World) predict(op Op) *Prediction {
 	s, p := w.Sites[op.Site], &Prediction{}
+	intercepted := slices.ContainsFunc(w.features, func(f Feature) bool { return f.Intercept != nil && f.Intercept(s, p, op) })
+	if !intercepted {
+		w.kinds[op.Kind].Predict(s, p, op)
+	}
 	for _, f := range w.features {
-		if f.Intercept != nil && f.Intercept(s, p, op) {
-			return p
+		if f.Amend != nil {
+			f.Amend(s, p, op)
 		}
 	}
-	w.kinds[op.Kind].Predict(s, p, op)
 	return p
 }
+
+// hasAccepted reports whether a write of a kind has succeeded. Until then, its feature needs no probes.
+func (s *Site) hasAccepted(kind string) bool { return s.world.Accepted[kind] > 0 }
 
 // Advance sets Now to the first time from now on that is not close to a deadline, and applies what must have happened until then.
 func (w *World) Advance(now time.Duration) {

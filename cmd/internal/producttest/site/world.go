@@ -8,7 +8,7 @@
 // # Non-guarantees
 //
 //   - Goroutine scheduling and crypto/rand are not seeded.
-//   - Only clients and the scanner are safe for concurrent use.
+//   - Only clients, the scanner and the receiver are safe for concurrent use.
 package site
 
 import (
@@ -57,8 +57,9 @@ type Config struct {
 
 // World holds the sites and services of one run.
 type World struct {
-	Main    *Site
-	Scanner *Scanner
+	Main     *Site
+	Scanner  *Scanner
+	Receiver Receiver
 
 	cfg      Config
 	dir      string
@@ -86,6 +87,7 @@ func Open(ctx context.Context, c Config) (*World, error) {
 	if c.Scanner {
 		settings["scan.scanners"] = fmt.Sprintf("[{name: %s, url: %q}]", ScannerName, w.Serve("scanner.test", w.Scanner.handler()))
 	}
+	w.Receiver.URL = w.Serve("receiver.test", &w.Receiver)
 	maps.Copy(settings, c.Settings)
 	if err := w.writeUsers(); err != nil {
 		return nil, errors.Join(err, w.Close())

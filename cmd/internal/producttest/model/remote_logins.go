@@ -1,0 +1,101 @@
+package model
+
+import "slices"
+
+// The promises of admin/remotes.md.
+const (
+	RemoteLogin    Invariant = "a remote finds exactly the images that its current login may pull"
+	RemotePassword Invariant = "a remote's password is not sent for another user"
+	RemoteInUse    Invariant = "a remote that a cache or mirror uses cannot be deleted"
+)
+
+// Problem is the value of check-remote for a failed lookup.
+const Problem = "problem"
+
+var spareRemotes = []string{"spare", "team/spare", "prod/spare"}
+
+// remotesFeature changes the logins of spare remotes. The remotes of caches and mirrors keep theirs.
+func remotesFeature() Feature {
+	const vendorRepo = "vendor/app"
+	generate := func(g *Gen) Op { return Op{Name: pick(g, spareRemotes...), Subject: pick(g, Operator, "ben")} }
+	return Feature{
+		Name: "remotes", Extends: "mirrors", FirstSeed: firstExtendedSeed,
+		Setup: func(g *Gen) []Op {
+			return []Op{
+				{Kind: "push", Site: 1, User: Operator, Repo: vendorRepo, Tag: "v1", Image: pick(g, platforms...)},
+				{Kind: "create-remote", User: "ann", Name: "team/spare", Subject: "ben"},
+				{Kind: "change-remote", User: "ann", Name: "team/spare", Subject: Operator},
+				{Kind: "create-remote", User: Operator, Name: "spare", Subject: Operator},
+				{Kind: "delete-remote", User: Operator, Name: "spare"},
+			}
+		},
+		Kinds: []Kind{
+			{Name: "create-remote", Weight: 1, Predict: createRemote, Generate: generate},
+			{Name: "change-remote", Weight: 2, Predict: changeRemote, Generate: withMode(generate, "", "", "keep-password")},
+			{Name: "delete-remote", Weight: 2, Needs: isKnownRemote, Predict: deleteRemote, Generate: func(g *Gen) Op {
+				return Op{Name: pick(g, generate(g).Name, g.remote(g.project()))}
+			}},
+			{Name: "check-remote", Read: true, Needs: isLinkUp, Predict: lookUpImage},
+		},
+		Probes: func(s *Site) (ops []Op) {
+			if !s.hasAccepted("create-remote") {
+				return nil
+			}
+			for _, name := range spareRemotes {
+				ops = append(ops, Op{Kind: "check-remote", User: Operator, Name: name, Repo: vendorRepo, Tag: "v1"})
+			}
+			return ops
+		},
+		DeleteProject: func(s *Site, project string) { deleteKeysOf(s.Remotes, project) },
+	}
+}
+
+// isLinkUp is false during an outage, in which the retries of a check would outlast the step.
+func isLinkUp(s *Site, _ Op) bool { return !s.linkDown }
+
+// isKnownRemote is false for an unused remote of caches and mirrors, which the driver creates on demand.
+func isKnownRemote(s *Site, op Op) bool {
+	return slices.Contains(spareRemotes, op.Name) || s.usesRemote(op.Name)
+}
+
+func (s *Site) usesRemote(name string) bool {
+	byCache := slices.ContainsFunc(keys(s.Caches), func(project string) bool { return s.Caches[project].Remote == name })
+	return byCache || slices.ContainsFunc(keys(s.Mirrors), func(project string) bool { return s.Mirrors[project].Remote == name })
+}
+
+// createRemote creates the remote Name, which logs in to the second site as Subject.
+func createRemote(s *Site, p *Prediction, op Op) {
+	if s.authorizeCall(p, op.User, "administer", ownerOf(op.Name)) && s.Remotes[op.Name] != "" {
+		p.Refuse(Absent, Refused)
+	}
+	p.Commit = func(Result) { s.Remotes[op.Name] = op.Subject }
+}
+
+// changeRemote has the arguments of createRemote. Mode keep-password omits the password.
+func changeRemote(s *Site, p *Prediction, op Op) {
+	s.manage(p, op, s.Remotes[op.Name] != "")
+	if op.Mode == "keep-password" && op.Subject != s.Remotes[op.Name] {
+		p.Refuse(RemotePassword, Refused)
+	}
+	p.Commit = func(Result) { s.Remotes[op.Name] = op.Subject }
+}
+
+func deleteRemote(s *Site, p *Prediction, op Op) {
+	used := s.usesRemote(op.Name)
+	s.manage(p, op, used || s.Remotes[op.Name] != "")
+	if used {
+		p.Refuse(RemoteInUse, Refused)
+	}
+	p.Commit = func(Result) { delete(s.Remotes, op.Name) }
+}
+
+// lookUpImage returns the image that the remote Name finds for Repo:Tag, or Problem.
+func lookUpImage(s *Site, p *Prediction, op Op) {
+	login, peer := s.Remotes[op.Name], s.world.Sites[1]
+	s.manage(p, op, login != "")
+	image := peer.repo(op.Repo).Tags[op.Tag].Image
+	if image == "" || !peer.can(login, "pull", op.Repo) {
+		image = Problem
+	}
+	p.Expect(RemoteLogin, image)
+}
