@@ -143,7 +143,17 @@ func (d *drill) inflict(ctx context.Context, op model.Op) error {
 		}
 	}
 	d.restores++
-	return d.site.Restore(ctx, "")
+	if err := d.site.Restore(ctx, ""); err != nil {
+		return err
+	}
+	if d.layout != model.WithRegions || !slices.Contains(d.damages, "corrupt") {
+		return nil
+	}
+	// A restore copies only missing layers. The last steps of admin/backup.md repair those that were still corrupt at the loss.
+	if err := d.prepare(ctx); err != nil {
+		return err
+	}
+	return d.command(ctx, "storage scrub --wait")
 }
 
 // isLost reports whether a loss destroys a store.

@@ -182,6 +182,12 @@ func amendForWebhooks(s *Site, p *Prediction, op Op) {
 				h.Restored = true
 			}
 		})
+	case "rename":
+		for _, h := range s.Webhooks {
+			if match(h.Repos, op.From) && !match(h.Repos, op.Repo) && !s.can(op.User, "administer", h.Repos) {
+				p.Refuse(OperatorSettings, Refused)
+			}
+		}
 	case "offboard":
 		for _, name := range keys(s.Webhooks) {
 			s.offboardWebhook(p, op, name)
