@@ -27,6 +27,7 @@ func regionExecutors(executors executorTable) {
 		if _, err := c.regions().AddRegions(ctx, &adminv1.AddRegionsRequest{Regions: model.Regions}); err != nil {
 			return nil, err
 		}
+		c.claimed = c.restores
 		return c.filledRegions(ctx)
 	}
 	executors["remove-region"] = func(ctx context.Context, c *call) ([]string, error) {
@@ -49,11 +50,11 @@ func (c *call) regionDir(region string) string {
 	return c.site.StoreDir + "-" + region
 }
 
-// discardOldStores deletes the stores that are not added, after several restores. A cluster takes over only those of its predecessor.
+// discardOldStores deletes the stores that are not added, after restores in a row. A cluster takes over only those of its predecessor.
 func (c *call) discardOldStores(ctx context.Context) error {
 	res, err := c.asOperator().regions().ListRegions(ctx, &adminv1.ListRegionsRequest{})
 	for _, s := range res.GetStores() {
-		if c.restores > 1 && s.GetState() == "not added" && s.GetRegion() != model.HomeRegion {
+		if c.restores-c.claimed > 1 && s.GetState() == "not added" && s.GetRegion() != model.HomeRegion {
 			err = errors.Join(err, os.RemoveAll(c.regionDir(s.GetRegion())))
 		}
 	}

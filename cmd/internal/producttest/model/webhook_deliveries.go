@@ -72,7 +72,8 @@ func (s *Site) coveredEvents(name string) (values []string) {
 			}
 		}
 		for _, action := range WebhookActions {
-			if h.AllActions {
+			pullsAlias := action == "manifest.pull" && s.Aliases[repo] != "" // the event has the new name
+			if h.AllActions && !pullsAlias {
 				values = append(values, Delivery(name, action, repo, "", ""))
 			}
 		}
