@@ -29,7 +29,7 @@ func quotasFeature() Feature {
 				s.touch("quotas", w.Repo, w.Image)
 			}
 			sizeUnknown := w.sparse && s.quota(projectOf(w.Repo)).Layers > 0
-			if !s.isCache(w.Repo) && (sizeUnknown || s.usageUnknown(projectOf(w.Repo))) {
+			if (w.cached || !s.isCache(w.Repo)) && (sizeUnknown || s.usageUnknown(projectOf(w.Repo))) {
 				p.Tolerate(Refused)
 			} else if s.exceedsQuota(w) {
 				p.Refuse(WithinQuota, Refused)
