@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"slices"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/pontoon-registry/pontoon/meta/policy"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
@@ -16,10 +18,14 @@ var pullRuleRanges = []byte{rangeVerdictPolicy, rangeProjectRules, rangeExemptio
 func (v *View) ChangedPullRules(before *View) (patterns, projects []string, err error) {
 	addPolicy := func(project string, old, next *metav1.VerdictPolicy) {
 		projects = append(projects, project)
+		signers, rules := differing(old.GetSigners(), next.GetSigners()), differing(old.GetRequirements(), next.GetRequirements())
 		for _, r := range slices.Concat(old.GetRequirements(), next.GetRequirements()) {
-			patterns = append(patterns, r.GetRepositories()...)
+			required := func(s *metav1.Signer) bool { return slices.Contains(r.GetSigners(), s.GetName()) }
+			if slices.Contains(rules, r) || slices.ContainsFunc(signers, required) {
+				patterns = append(patterns, r.GetRepositories()...)
+			}
 		}
-		for _, g := range slices.Concat(old.GetGates(), next.GetGates()) {
+		for _, g := range differing(old.GetGates(), next.GetGates()) {
 			patterns = append(patterns, g.GetRepositories()...)
 		}
 	}
@@ -34,7 +40,7 @@ func (v *View) ChangedPullRules(before *View) (patterns, projects []string, err 
 				addPolicy(project, before.projectRules(project), v.projectRules(project))
 			case rangeExemption:
 				project, _ := cutName([]byte(w.key[1:]))
-				for _, e := range slices.Concat(before.exemptions(project), v.exemptions(project)) {
+				for _, e := range differing(before.exemptions(project), v.exemptions(project)) {
 					patterns = append(patterns, e.GetRepositories())
 				}
 			default:
@@ -45,11 +51,33 @@ func (v *View) ChangedPullRules(before *View) (patterns, projects []string, err 
 	return patterns, projects, cmp.Or(before.err, v.err)
 }
 
+// differing returns the entries that are in only one of two lists.
+func differing[M proto.Message](old, next []M) (added []M) {
+	removed := slices.Clone(old)
+	for _, entry := range next {
+		if i := slices.IndexFunc(removed, func(m M) bool { return proto.Equal(m, entry) }); i >= 0 {
+			removed = slices.Delete(removed, i, i+1)
+		} else {
+			added = append(added, entry)
+		}
+	}
+	return append(added, removed...)
+}
+
+// RenameAffectsPulls is false if both names have the same rules, and no attached VEX statement can lose its effect.
+func (v *View) RenameAffectsPulls(r *metav1.StartRename) bool {
+	lost, gained, err := v.CompareRules(r.GetFrom(), r.GetRepository())
+	return err != nil || len(lost)+len(gained) > 0 || r.GetMerge() || v.hasPrefix(nameKey(nil, rangeAttachments, r.GetFrom()))
+}
+
 // PullOutcome is the lasting result of a pull. Unlike Pull, it is Pending while a verification or scan may still deny the pull.
 type PullOutcome struct {
 	Standing Compliance
 	// Reason describes the deciding rule, unless the pull is allowed.
 	Reason string
+	// Violates is true if the image violates a rule, even one that only warns. InGrace is true if a rule will deny the pull
+	// after its grace period.
+	Violates, InGrace bool
 	// Unverified are the manifests whose signatures a rule needs to have verified.
 	Unverified []Digest
 }
@@ -73,6 +101,12 @@ func (v *View) PreviewPull(image Image, rename *metav1.StartRename, now int64) (
 		}
 		if r.RefusePulls && r.Standing > out.Standing {
 			out.Standing, out.Reason = r.Standing, r.String()
+		}
+		out.Violates = out.Violates || r.Standing == Unmet
+		if gate, ok := rule.(*metav1.Gate); ok && r.RefusePulls && r.InGrace > 0 { // this count includes exempt vulnerabilities
+			gate = proto.CloneOf(gate)
+			gate.GraceDays, ev.budget = 0, maxFindingsRead
+			out.InGrace = out.InGrace || ev.checkVulnerabilities(gate, image.Digest).Standing == Unmet
 		}
 		for _, w := range r.wanted {
 			if !r.Gate {

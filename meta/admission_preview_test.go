@@ -2,9 +2,12 @@ package meta
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
+
+	"google.golang.org/protobuf/encoding/prototext"
 
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
@@ -122,6 +125,49 @@ func TestWalkImagesVisitsEachImageOnceWithAnyPageSize(t *testing.T) {
 			if !slices.Equal(got, want) {
 				t.Errorf("set %d in pages of %d: got %v, expected %v", set, n, got, want)
 			}
+		}
+	}
+}
+
+func TestThePreviewOfARenamePredictsWhetherARevocationFollows(t *testing.T) {
+	for version, want := range map[uint32]Compliance{versionOfScaling - 1: Met, versionOfScaling: Unmet} {
+		for _, kind := range []string{"IMAGE", "KEY"} {
+			c := newAdmissionFixtureOfVersion(t, version)
+			c.signed = map[Digest]*metav1.Judgement{}
+			c.policy(twoSigners + signedPulls)
+			d := c.release("one")
+			c.must(c.revoke(kind, map[string][]byte{"IMAGE": d.Bytes(), "KEY": sumOf("ci")}[kind], ""))
+			rename := &metav1.StartRename{From: app, Repository: "b/app"}
+			affects := c.view().RenameAffectsPulls(rename)
+			predicted, err := c.view().PreviewPull(Image{Repository: app, Digest: d}, rename, c.wall)
+			c.must(cmp.Or(err, c.rename("b/app")))
+			pull, err := c.view().JudgePull("b/app", "", d, c.wall)
+			if lifted := want == Met; err != nil || predicted.Standing != want || (pull.Refusal == nil) != lifted || affects != lifted {
+				t.Errorf("%s at version %d: predicted %v, %v, got %v, %v", kind, version, affects, predicted, pull.Refusal, err)
+			}
+		}
+	}
+}
+
+func TestOnlyChangedRulesSelectThePullsToCompare(t *testing.T) {
+	const stored = twoSigners + signedPulls + cleanPulls
+	setPolicy := func(text string) string { return "set_verdict_policy {revision: 1 policy {" + text + "}}" }
+	c := newAdmissionFixture(t, stored)
+	c.must(c.exempt(`repositories: "a/**" id: "CVE-1"`))
+	for text, want := range map[string]string{
+		setPolicy(stored + `gates {name: "z" repositories: "z/app" severity: SEVERITY_LOW}`):                                    "z/app",
+		setPolicy(stored + `requirements {name: "z" repositories: "z/app" signers: "ci"}`):                                      "z/app",
+		setPolicy(strings.Replace(stored, `name: "ci"`, `name: "ci" except: "b/**"`, 1)):                                        "**",
+		setPolicy(twoSigners + signedPulls):                                                                                     "**",
+		fmt.Sprintf(`set_exemption {exemption {name: "z" id: "CVE-2" repositories: "a/z" reason: "r" until: %d}}`, c.wall+hour): "a/z",
+	} {
+		command, before := &metav1.Command{}, c.view()
+		c.must(prototext.Unmarshal([]byte(text), command))
+		after, err := before.Suppose(command)
+		c.must(err)
+		got, _, err := after.ChangedPullRules(before)
+		if err != nil || !slices.Equal(slices.Compact(got), []string{want}) {
+			t.Errorf("%s: got %v, %v", text, got, err)
 		}
 	}
 }

@@ -125,6 +125,28 @@ func TestRenameMovesVEXStatementsOnlyOutOfATrustedRepository(t *testing.T) {
 		c.must(err)
 		c.report(put)
 		c.must(c.move(d))
+		if !trusted && !c.view().RenameAffectsPulls(&metav1.StartRename{From: app, Repository: "b/app"}) {
+			t.Error("a preview would miss the loss of the statement")
+		}
 		c.expect(c.rename("b/app"), want)
+	}
+}
+
+func TestOnlyAProjectAdminMovesARepositoryOutOfTheProjectsRules(t *testing.T) {
+	for name, rule := range map[string]string{
+		"webhook of project a applies": `create_webhook {webhook {name: "a/w" repositories: "a/**"}}`,
+		"retention rule a/r applies":   `set_retention {project: "a" policy {rules {name: "r" repositories: "a/**" tags: "*" keep_always: true}}}`,
+	} {
+		c := newAdmissionFixture(t, twoSigners)
+		c.image("one")
+		c.must(c.text(`apply_policy {end_initial: true sections: "rules" policy {
+			rules {name: "root" who: "user:root" role: "admin" repositories: "**"}
+			rules {name: "lead" who: "user:lead" role: "admin" repositories: ["a/**", "b/**"]}
+			rules {name: "dev" who: "user:dev" role: "admin" repositories: ["a/app", "b/**"]}}}`))
+		c.must(c.text("%s", rule))
+		c.by = &metav1.Actor{Subject: "user:dev"}
+		c.expect(c.text(`start_rename {from: "a/app" repository: "b/app"}`), "denied", name, "only an admin of a/**")
+		c.by = &metav1.Actor{Subject: "user:lead"}
+		c.must(c.text(`start_rename {from: "a/app" repository: "b/app"}`))
 	}
 }

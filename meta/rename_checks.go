@@ -60,11 +60,15 @@ func (r renamer) checkRulesKept() error {
 			rule.Kind = "the revocation of"
 		}
 		for _, owner := range rule.owners {
-			if !policy.Covers(r.row.GetAuthority(), owner) {
-				return Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_POLICY,
-					"%s %s applies to %s but not to %s, so only an admin of %s can make this move",
-					rule.Kind, rule.Name, r.from, r.to, owner)
+			if policy.Covers(r.row.GetAuthority(), owner) {
+				continue
 			}
+			if slices.ContainsFunc(rule.Private, func(pattern string) bool { return !policy.Covers(r.row.GetAuthority(), pattern) }) {
+				rule.Name = "of project " + ProjectOf(r.from)
+				owner = namePrefix(policyProject(owner)) + policy.Everything
+			}
+			return Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_POLICY,
+				"%s %s applies to %s but not to %s, so only an admin of %s can make this move", rule.Kind, rule.Name, r.from, r.to, owner)
 		}
 	}
 	return nil

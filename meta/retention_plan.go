@@ -28,7 +28,7 @@ type Verdict struct {
 
 // Judgement is the retention plan for one repository. It may outlive the View.
 type Judgement struct {
-	// Frozen is the error of the repository's freeze, if the rules would otherwise delete a tag.
+	// Frozen is the error of the repository's freeze, if the rules would otherwise delete a tag or image.
 	Frozen     error
 	Repository string
 	// Rules are the rules that match the repository. If there are none, there are no verdicts.
@@ -112,7 +112,12 @@ func (r Retention) Judge(repository string, pause func() error) (Judgement, erro
 		}
 		r.applyOverrides(repository, tags[i], pinned[Digest(tags[i].Image)] || len(pinned) > maxWalk, frozen)
 	}
-	j.Verdicts = append(j.Verdicts, r.evaluateReplaced(s, j.Rules)...)
+	for _, v := range r.evaluateReplaced(s, j.Rules) {
+		if frozen != nil && (v.Remove || v.Delay > 0) {
+			j.Frozen, v.Verdict = frozen, retention.Verdict{Reason: frozen.Error()}
+		}
+		j.Verdicts = append(j.Verdicts, v)
+	}
 	if err := cmp.Or(r.v.err, s.err, pause()); err != nil {
 		return Judgement{}, err
 	}

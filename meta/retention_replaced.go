@@ -103,9 +103,6 @@ func (r Retention) replacedVerdict(repository string, image *replacedImage, rule
 			return retention.Verdict{Reason: "it also had the tag " + tag + ", which no rule with delete_replaced matches"}
 		}
 	}
-	if err := r.v.Frozen(repository); err != nil {
-		return retention.Verdict{Reason: err.Error()}
-	}
 	if reason := r.v.keepReason(repository, image.digest, image.row, r.v.now()); reason != "" {
 		return retention.Verdict{Reason: reason}
 	}

@@ -65,10 +65,18 @@ func (ev *evaluator) signatureInfo(d Digest) *signatureInfo {
 	return ev.signatureInfos[d]
 }
 
+// revocationName returns the name whose revocations apply. Before version 12, a rename drops those of the old name.
+func (ev *evaluator) revocationName() string {
+	if ev.system.GetVersion() < versionOfScaling {
+		return ev.ruleName()
+	}
+	return ev.repository
+}
+
 // imageRevoked returns the revocation of an image, or nil. Like signatureRevoked it also checks the source of a
 // promotion: if the verification results of a repository count, so do its revocations.
 func (ev *evaluator) imageRevoked(d Digest) *metav1.Revocation {
-	row := ev.revoked(ev.repository, metav1.Revoked_REVOKED_IMAGE, d.Bytes())
+	row := ev.revoked(ev.revocationName(), metav1.Revoked_REVOKED_IMAGE, d.Bytes())
 	if row == nil && ev.from != "" {
 		return ev.revoked(ev.from, metav1.Revoked_REVOKED_IMAGE, d.Bytes())
 	}
@@ -76,7 +84,7 @@ func (ev *evaluator) imageRevoked(d Digest) *metav1.Revocation {
 }
 
 func (ev *evaluator) signatureRevoked(judgement *metav1.Judgement) *metav1.Revocation {
-	row := ev.revokedSignature(ev.repository, judgement)
+	row := ev.revokedSignature(ev.revocationName(), judgement)
 	if row == nil && ev.from != "" {
 		return ev.revokedSignature(ev.from, judgement)
 	}

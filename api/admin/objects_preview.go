@@ -74,10 +74,9 @@ func (p *objectPlan) previewPulls(ctx context.Context) (err error) {
 	return err
 }
 
-// warnOfViolations reports the images that violate the policy of a project, or of the registry if project is empty.
+// warnOfViolations reports the compared tags that violate the policy of a project, or of the registry if project is empty.
 func (p *objectPlan) warnOfViolations(project string, effect *adminv1.SetVerdictPolicyResponse) {
-	text := fmt.Sprintf("policy of %s: %d of %d existing tags and untagged images would not pass",
-		policyScope(project), effect.GetUnmet(), effect.GetTags()+effect.GetUntagged())
+	text := fmt.Sprintf("policy of %s: %d of %d existing tags would not pass", policyScope(project), effect.GetUnmet(), effect.GetTags())
 	var examples []string
 	for _, image := range effect.GetExamples() {
 		examples = append(examples, words.ImageName(image))
@@ -147,7 +146,11 @@ func (p *objectPlan) previewRetention(ctx context.Context, pattern string) error
 		}
 		p.consequences.severe = append(p.consequences.severe, prefix+text+formatExamples(examples, summary.GetRemoved()))
 	}
-	for _, warning := range summary.GetWarnings() {
+	delayed := plan.delayed.warnings()
+	for _, warning := range delayed {
+		p.consequences.severe = append(p.consequences.severe, prefix+warning)
+	}
+	for _, warning := range without(summary.GetWarnings(), delayed) {
 		p.consequences.minor = append(p.consequences.minor, prefix+warning)
 	}
 	return err

@@ -2,6 +2,7 @@ package admin
 
 import (
 	"context"
+	"fmt"
 	"strings"
 	"testing"
 )
@@ -76,5 +77,19 @@ func TestPreviewsShowDeletionsThatOnlyAGracePeriodDelays(t *testing.T) {
 	want := []string{"only a grace period keeps", "1 (pay/app:a)", "!deletes nothing"}
 	f.want("lead", "ApplyObjects", objectsOf("", deleteAllObject, keepReleases), want...)
 	f.want("root", "PlanRetention", "", want...)
+	objects := []string{"{'name':'pay','retentionSchedule':{'schedule':'@daily'}}"}
+	for i := range maxProblems { // each causes a minor warning
+		objects = append(objects, strings.Replace(keepAllObject, "pay/", fmt.Sprintf("a%d/", i), 1))
+	}
+	f.want("root", "ApplyObjects", objectsOf(dry+",", objects...), "1 (pay/app:a)", "more warnings")
 	f.want("root", "RenameRepository", "{'repository':'pay/app','newName':'pay/new','dryRun':true}", "1 (pay/new:a)")
+}
+
+func TestPreviewsShowAFreezeThatKeepsOnlyReplacedImages(t *testing.T) {
+	f := newTrashFixture(t)
+	f.push("v1")
+	f.put(t, app, "next", nil, "", "v1")
+	f.want("root", "SetFreeze", "{'repositories':'pay/app','reason':'r','ttl':'60s'}")
+	f.want("root", "PlanRetention", "{'policy':{'rules':[{'name':'r','repositories':['pay/app'],'tags':['*'],'deleteReplaced':0}]}}",
+		"frozen tags are kept", "!'remove':true")
 }

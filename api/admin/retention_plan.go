@@ -51,27 +51,21 @@ type planCall struct {
 
 // delayedDeletions collects the tags and replaced images that only a grace period keeps.
 type delayedDeletions struct {
-	count, shortest int64
-	examples        []string
+	exampleList
+	shortest int64
 }
 
 func (d *delayedDeletions) add(repository string, v *meta.Verdict) {
 	if v.Delay == 0 {
 		return
 	}
-	d.count++
 	d.shortest = min(cmp.Or(d.shortest, v.Delay), v.Delay)
-	if d.count <= maxExamples {
-		d.examples = append(d.examples, repository+":"+v.Name)
-	}
+	d.addName(repository + ":" + v.Name)
 }
 
 func (d *delayedDeletions) warnings() []string {
-	if d.count == 0 {
-		return nil
-	}
-	return []string{fmt.Sprintf("tags and images that only a grace period keeps, and that retention would delete from %s: %d%s",
-		time.Now().Add(time.Duration(d.shortest)).UTC().Format(time.DateOnly), d.count, formatExamples(d.examples, d.count))}
+	date := time.Now().Add(time.Duration(d.shortest)).UTC().Format(time.DateOnly)
+	return d.describe("tags and images that only a grace period keeps, and that retention would delete from " + date)
 }
 
 // ruleCount counts the tags that a rule matches, and how many of them are deleted.

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"math"
 	"slices"
 	"strings"
 	"time"
@@ -29,13 +28,17 @@ type pullPreview struct {
 	commands []*metav1.Command
 	draft    *meta.View
 	rename   *metav1.StartRename
-	// patterns select the repositories. run adds those whose rules change.
-	patterns []string
+	// patterns select the repositories. run adds changed, the patterns of the rules that change.
+	patterns, changed []string
 	// violations has the counts for the policies of projects, with "" for the registry. run adds the policies that change.
 	violations map[string]*adminv1.SetVerdictPolicyResponse
 
 	out *adminv1.PullComparison
 	now int64
+	// changes has the pulls that change, by their new result.
+	changes [len(pullResults)]exampleList
+	// violating are the untagged images that would violate a rule, and inGrace the pulls that only a grace period would allow.
+	violating, inGrace exampleList
 	// prefix is common to all patterns.
 	prefix string
 	// verifyTime is the time spent on verifying signatures so far.
@@ -55,8 +58,8 @@ func (s verdictService) newPullPreview(view viewFunc, commands ...*metav1.Comman
 	}
 }
 
-// run compares pinned images first, because they are known to be in use. After the timeout, it counts the rest as unchecked. It
-// returns nil if the change affects no rule.
+// run starts with the repositories whose rules change, and there with pinned images, which are known to be in use. After the
+// timeout, it counts the rest as unchecked. It returns nil if the change affects no rule.
 func (p *pullPreview) run(ctx context.Context, timeout time.Duration) (*adminv1.PullComparison, error) {
 	err := p.viewBoth(nil, p.addChangedRules)
 	if err != nil || len(p.patterns) == 0 {
@@ -65,12 +68,15 @@ func (p *pullPreview) run(ctx context.Context, timeout time.Duration) (*adminv1.
 	limited, cancel := limitPreview(ctx, timeout)
 	defer cancel()
 	for set := meta.PinnedImages; set <= meta.OtherImages && err == nil; set++ {
-		err = p.compareSet(limited, set)
+		err = p.compareSet(limited, set, p.changed, nil)
+	}
+	for set := meta.PinnedImages; set <= meta.OtherImages && err == nil; set++ {
+		err = p.compareSet(limited, set, without(p.patterns, p.changed), p.changed)
 	}
 	if errors.Is(err, context.DeadlineExceeded) {
-		err = p.viewBoth(nil, p.countUnchecked)
+		err = p.countUnchecked(ctx)
 	}
-	p.out.Summary = summarizePulls(p.out)
+	p.summarize()
 	return p.out, err
 }
 
@@ -99,10 +105,11 @@ func (p *pullPreview) addChangedRules(before callerView, after *meta.View) error
 		p.violations[project] = cmp.Or(p.violations[project], &adminv1.SetVerdictPolicyResponse{})
 	}
 	for _, name := range []string{p.rename.GetFrom(), p.rename.GetRepository()} {
-		if _, err := before.Repository(name); err == nil { // the View retains a storage error
+		if _, err := before.Repository(name); err == nil && before.RenameAffectsPulls(p.rename) { // the View retains a storage error
 			patterns = append(patterns, name)
 		}
 	}
+	p.changed = patterns
 	p.patterns = slices.Compact(slices.Sorted(slices.Values(append(patterns, p.patterns...))))
 	p.prefix = repoPattern(cmp.Or(p.patterns...)).prefix()
 	for _, pattern := range p.patterns {
@@ -113,22 +120,23 @@ func (p *pullPreview) addChangedRules(before callerView, after *meta.View) error
 	return err
 }
 
-// includes reports whether the change can affect the pulls of a repository, and the caller may know.
-func (p *pullPreview) includes(before callerView, after *meta.View, name string) bool {
-	visible := before.rights.Allows(policy.Review, name) || before.rights.Allows(policy.Administer, name)
-	return visible && policy.Covers(p.patterns, name) &&
-		(before.HasVerdictRules(name) || after.HasVerdictRules(cmp.Or(p.rename.GetRepository(), name)))
+// mayPreview reports whether a repository matches the patterns, and the caller may see it in a preview.
+func (v callerView) mayPreview(patterns []string, name string) bool {
+	return policy.Covers(patterns, name) && (v.rights.Allows(policy.Review, name) || v.rights.Allows(policy.Administer, name))
 }
 
 // compareSet calls view for each page, so that no View has to be held for long or while the blob store is read.
-func (p *pullPreview) compareSet(ctx context.Context, set meta.ImageSet) (err error) {
+func (p *pullPreview) compareSet(ctx context.Context, set meta.ImageSet, patterns, except []string) (err error) {
 	var at meta.TagCursor
 	throttle := p.throttle(ctx)
-	for done := false; !done && err == nil; {
+	for done := len(patterns) == 0; !done && err == nil; {
 		var unverified []unverifiedImage
 		signers := map[string][]*metav1.Signer{}
 		err = p.viewBoth(nil, func(before callerView, after *meta.View) (err error) {
-			include := func(name string) bool { return p.includes(before, after, name) }
+			include := func(name string) bool {
+				return before.mayPreview(patterns, name) && !policy.Covers(except, name) &&
+					(before.HasVerdictRules(name) || after.HasVerdictRules(cmp.Or(p.rename.GetRepository(), name)))
+			}
 			done, err = before.WalkImages(&at, set, p.prefix, include, maxPageSize, func(image meta.Image) error {
 				outcome, readErr := after.PreviewPull(image, p.rename, p.now)
 				if len(outcome.Unverified) == 0 {
@@ -144,6 +152,7 @@ func (p *pullPreview) compareSet(ctx context.Context, set meta.ImageSet) (err er
 		})
 		if err == nil && len(unverified) > 0 {
 			err = p.verifyAndRecord(ctx, unverified, signers)
+			throttle = p.throttle(ctx) // the pauses of verifyAndRecord must not count as work
 		}
 	}
 	return err
@@ -170,10 +179,11 @@ func (p *pullPreview) verifyAndRecord(ctx context.Context, images []unverifiedIm
 		}
 	}
 	p.verifyTime += time.Since(began)
+	throttle := p.throttle(ctx)
 	return p.viewBoth(verdicts, func(before callerView, after *meta.View) error {
 		for _, image := range images {
 			outcome, err := after.PreviewPull(image.Image, p.rename, p.now)
-			if err := cmp.Or(err, p.record(before.View, after, image.Image, outcome)); err != nil {
+			if err := cmp.Or(err, p.record(before.View, after, image.Image, outcome), throttle()); err != nil {
 				return err
 			}
 		}
@@ -182,16 +192,22 @@ func (p *pullPreview) verifyAndRecord(ctx context.Context, images []unverifiedIm
 }
 
 // countUnchecked sets an upper bound of the pulls that were not compared. It reads no tags or manifests.
-func (p *pullPreview) countUnchecked(before callerView, after *meta.View) error {
+func (p *pullPreview) countUnchecked(ctx context.Context) (err error) {
 	var total int64
-	count := func(name string) bool {
-		if p.includes(before, after, name) {
-			row, _ := before.Repository(name) // the View retains a storage error
-			total += row.GetTags() + row.GetManifests()
-		}
-		return false
+	var at meta.TagCursor
+	for done := false; !done && err == nil; {
+		err = p.view(func(v callerView) (err error) {
+			count := func(name string) bool {
+				if v.mayPreview(p.patterns, name) {
+					row, _ := v.Repository(name) // the View retains a storage error
+					total += row.GetTags() + row.GetManifests()
+				}
+				return false
+			}
+			done, err = v.WalkTags(&at, p.prefix, count, maxPageSize, nil)
+			return cmp.Or(err, ctx.Err())
+		})
 	}
-	_, err := before.WalkTags(&meta.TagCursor{}, p.prefix, count, math.MaxInt, nil)
 	p.out.Unchecked = max(total-p.out.GetCompared(), 1) // images may have been deleted meanwhile
 	for _, counts := range p.violations {
 		counts.Warnings = append(counts.Warnings, "there are too many images to evaluate in time, so more may violate the policy")

@@ -17,6 +17,27 @@ const maxExamples, maxPullChanges = 20, 100
 // pullResults are the values of PullChange.before and after.
 var pullResults = [...]string{meta.Met: "allowed", meta.Pending: pending, meta.Unmet: "denied"}
 
+// exampleList counts images, and keeps the names of the first maxExamples.
+type exampleList struct {
+	count int64
+	names []string
+}
+
+func (l *exampleList) addName(name string) {
+	l.count++
+	if l.count <= maxExamples {
+		l.names = append(l.names, name)
+	}
+}
+
+// describe returns one sentence that starts with title, or none if the list is empty.
+func (l *exampleList) describe(title string) []string {
+	if l.count == 0 {
+		return nil
+	}
+	return []string{fmt.Sprintf("%s: %d%s", title, l.count, formatExamples(l.names, l.count))}
+}
+
 // record adds an image to the results. next is its outcome after the change.
 func (p *pullPreview) record(before, after *meta.View, image meta.Image, next meta.PullOutcome) error {
 	old, err := before.PreviewPull(image, nil, p.now)
@@ -25,16 +46,22 @@ func (p *pullPreview) record(before, after *meta.View, image meta.Image, next me
 	} else {
 		p.out.Compared++
 	}
+	name := words.ImageName(&adminv1.PullChange{Repository: image.Repository, Tag: image.Tag, Digest: image.Digest.String()})
 	if old.Standing != next.Standing {
-		count := [...]*int64{meta.Met: &p.out.Allowed, meta.Pending: &p.out.Pending, meta.Unmet: &p.out.Denied}[next.Standing]
-		*count++
-		if *count <= maxPullChanges {
+		p.changes[next.Standing].addName(name)
+		if p.changes[next.Standing].count <= maxPullChanges {
 			pinned, _ := before.HasPin(image.Repository, image.Digest) // the View retains a storage error
 			p.out.Changes = append(p.out.Changes, &adminv1.PullChange{
 				Repository: image.Repository, Tag: image.Tag, Digest: image.Digest.String(), Pinned: pinned,
 				Before: pullResults[old.Standing], After: pullResults[next.Standing], Reason: cmp.Or(next.Reason, old.Reason),
 			})
 		}
+	}
+	if image.Untagged && next.Violates {
+		p.violating.addName(name)
+	}
+	if next.InGrace && next.Standing != meta.Unmet {
+		p.inGrace.addName(name)
 	}
 	if err != nil || len(p.violations) == 0 || (image.Tag == "" && !image.Untagged) {
 		return err
@@ -49,13 +76,13 @@ func (p *pullPreview) record(before, after *meta.View, image meta.Image, next me
 	return err
 }
 
-// tally adds an image to the counts of one policy.
+// tally adds an image to the counts of one policy. Clients compare the counts of violations with that of tags.
 func tally(counts *adminv1.SetVerdictPolicyResponse, line *adminv1.TagVerdict) {
 	if line.GetTag() == "" {
 		counts.Untagged++
-	} else {
-		counts.Tags++
+		return
 	}
+	counts.Tags++
 	switch worstStanding(line.GetRulings()) {
 	case pending:
 		counts.Pending++
@@ -70,25 +97,17 @@ func tally(counts *adminv1.SetVerdictPolicyResponse, line *adminv1.TagVerdict) {
 	}
 }
 
-// summarizePulls returns PullComparison.summary.
-func summarizePulls(c *adminv1.PullComparison) (out []string) {
-	add := func(result meta.Compliance, n int64, effect string) {
-		var names []string
-		for _, change := range c.GetChanges() {
-			if change.GetAfter() == pullResults[result] && len(names) < maxExamples {
-				names = append(names, words.ImageName(change))
-			}
-		}
-		if n > 0 {
-			out = append(out, fmt.Sprintf("pulls that would %s: %d%s", effect, n, formatExamples(names, n)))
-		}
+// summarize sets the counts of changes and the summary.
+func (p *pullPreview) summarize() {
+	p.out.Allowed, p.out.Pending, p.out.Denied = p.changes[meta.Met].count, p.changes[meta.Pending].count, p.changes[meta.Unmet].count
+	p.out.Summary = slices.Concat(
+		p.changes[meta.Unmet].describe("pulls that would be newly DENIED"),
+		p.changes[meta.Pending].describe("pulls that would depend on a pending verification or scan"),
+		p.changes[meta.Met].describe("pulls that would be newly allowed"),
+		p.inGrace.describe("pulls that would be DENIED once a grace period ends"),
+		p.violating.describe("untagged images that would violate a policy"))
+	if p.out.GetUnchecked() > 0 {
+		p.out.Summary = append(p.out.Summary, fmt.Sprintf("pulls that were not compared, and may be denied: up to %d. "+
+			"The time ran out, or their verification or scan is pending", p.out.GetUnchecked()))
 	}
-	add(meta.Unmet, c.GetDenied(), "be newly DENIED")
-	add(meta.Pending, c.GetPending(), "depend on a pending verification or scan")
-	add(meta.Met, c.GetAllowed(), "be newly allowed")
-	if c.GetUnchecked() > 0 {
-		out = append(out, fmt.Sprintf("pulls that were not compared, and may be denied: up to %d. "+
-			"The time ran out, or their verification or scan is pending", c.GetUnchecked()))
-	}
-	return out
 }

@@ -54,7 +54,9 @@ func (c *Console) rename(v *visit, _ place) (*page, error) {
 
 // renamePreview returns the effects of a rename, and their fingerprint.
 func renamePreview(p *adminv1.RenamePreview) (_ element, seen string) {
-	seen = fingerprint(p.GetExpiringCount(), p.GetExpiring(), p.GetPulls().GetDenied())
+	// Each count depends on how far the comparison got within its time limit.
+	mayDeny := p.GetPulls().GetDenied()+p.GetPulls().GetPending()+p.GetPulls().GetUnchecked() > 0
+	seen = fingerprint(p.GetExpiringCount(), p.GetExpiring(), mayDeny)
 	access := &table{Key: "rename.access", Empty: "rename.access.same", Columns: []column{
 		{Key: "act.name", Text: true}, {Key: "rename.gains", Text: true}, {Key: "rename.loses", Text: true},
 	}}

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/pontoon-registry/pontoon/meta"
+	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 )
 
 func TestRenameShowsPreviewProgressAndAlias(t *testing.T) {
@@ -63,5 +64,15 @@ func TestOverviewCountsARenamedRepositoryOnce(t *testing.T) {
 	for range 2 { // the switch, then the cleanup
 		d.command(meta.RenameStep("shop/app", "bank/app"))
 		d.wantProjectTotals("", "bank|1|0|1|0")
+	}
+}
+
+func TestARenamesConfirmationDoesNotDependOnTheProgressOfItsPreview(t *testing.T) {
+	seen := func(denied, unchecked int64) string {
+		_, sum := renamePreview(&adminv1.RenamePreview{Pulls: &adminv1.PullComparison{Denied: denied, Unchecked: unchecked}})
+		return sum
+	}
+	if complete := seen(9, 0); complete != seen(4, 5) || complete != seen(0, 9) || complete == seen(0, 0) {
+		t.Error("the fingerprint must depend only on whether pulls may be denied")
 	}
 }

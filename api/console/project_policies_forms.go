@@ -52,11 +52,11 @@ func (e *policyEditor) edit(f entryForm) (*page, error) {
 			if err != nil {
 				return nil, err
 			}
-			res, err := e.set(p, true)
+			whole, err := e.set(e.own, true) // all rules decide pulls, and the first call gets the most time
 			if err != nil {
 				return nil, err
 			}
-			whole, err := e.set(e.own, true) // p lacks the other rules, which also decide pulls
+			res, err := e.set(p, true)
 			return when(err == nil, group{policyEffect(res), warnings(whole.GetPulls().GetSummary())}), err
 		},
 		Do: func() error {
@@ -107,7 +107,7 @@ func policyEffect(res *adminv1.SetVerdictPolicyResponse) element {
 	}
 	return group{
 		note(summary, group{
-			tr("policies.effect", number(res.GetTags()+res.GetUntagged()), number(res.GetUnmet())),
+			tr("policies.effect", number(res.GetTags()), number(res.GetUnmet())),
 			when(res.GetUntagged() > 0, tr("policies.effect.untagged", number(res.GetUntagged()))),
 			when(res.GetPending() > 0, tr("policies.effect.pending", number(res.GetPending()))),
 			when(res.GetUnmet() > 0 && res.GetPullsRefused() == 0, tr("policies.effect.kept")),

@@ -111,13 +111,10 @@ func (a *app) formatPolicyEffect(preview *adminv1.SetVerdictPolicyResponse) stri
 		}
 	}
 	if len(rows) > 0 {
-		a.writeTable(w, "IMAGE\tRULE\tREASON", rows)
+		a.writeTable(w, "TAG\tRULE\tREASON", rows)
 	}
-	images := verb.Count(preview.GetTags(), "existing tag")
-	if n := preview.GetUntagged(); n > 0 {
-		images += " and " + verb.Count(n, "untagged image")
-	}
-	fmt.Fprintf(w, "the policy applies to %s, of which %d would not pass", images, preview.GetUnmet())
+	fmt.Fprintf(w, "the policy applies to %s, of which %d would not pass",
+		verb.Count(preview.GetTags(), "existing tag"), preview.GetUnmet())
 	if n := len(preview.GetExamples()); int64(n) < preview.GetUnmet() {
 		fmt.Fprintf(w, " (the first %d are shown)", n)
 	}
@@ -128,7 +125,7 @@ func (a *app) formatPolicyEffect(preview *adminv1.SetVerdictPolicyResponse) stri
 	if preview.GetPullsRefused() > 0 {
 		verb.Say(w, "PULLS OF %d OF THEM WOULD BE DENIED, including pulls for running workloads", preview.GetPullsRefused())
 	} else if preview.GetUnmet() > 0 {
-		verb.Say(w, "they are kept, and can be pulled with a warning")
+		verb.Say(w, "those tags are kept, and can be pulled with a warning")
 	}
 	writePullChanges(w, preview.GetPulls())
 	return w.String()

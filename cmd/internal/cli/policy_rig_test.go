@@ -212,6 +212,9 @@ func (rig *policyRig) cli(line string) (string, error) {
 	a.printer = compactPrinter{a.printer, "|", time.DateOnly}
 	useConnection(a, connection{http: rig.client(), url: remotetest.URL})
 	args := strings.Fields("verdict " + line)
+	if whole, ok := strings.CutPrefix(line, "pontoon "); ok {
+		args = strings.Fields(whole)
+	}
 	for i := range args {
 		args[i] = strings.NewReplacer("~", " ", "$", rig.dir+"/").Replace(args[i])
 	}

@@ -22,7 +22,7 @@ const ruleMet, rulePending, ruleUnmet = "met", "pending", "unmet"
 const severityUsage = "critical, high, medium, low, negligible or unknown"
 
 func newPolicyStatus(a *app) *cobra.Command {
-	req := &adminv1.ListVerdictsRequest{Untagged: true}
+	req := &adminv1.ListVerdictsRequest{}
 	cmd := newTagResultList(a, req, "status", "List tags and untagged images with their signers, vulnerabilities and policy status",
 		"  pontoon policy status 'team/**' --failing")
 	cmd.Flags().BoolVar(&req.Failing, "failing", false, "list only images that violate a policy")
@@ -42,10 +42,10 @@ func addVulnerabilityFlags(cmd *cobra.Command, req *adminv1.ListVerdictsRequest)
 	cmd.PreRunE = nonEmptyFlags("severity", "id")
 }
 
-// newTagResultList returns a command that lists the tags that req selects, with their signers, vulnerabilities and policy
+// newTagResultList returns a command that lists the images that req selects, with their signers, vulnerabilities and policy
 // status.
 func newTagResultList(a *app, req *adminv1.ListVerdictsRequest, name, summary, example string) *cobra.Command {
-	req.PageSize = 1000
+	req.PageSize, req.Untagged = 1000, true
 	return &cobra.Command{
 		Use: name + " [REPOSITORY|PATTERN]", Short: summary, Example: example, Args: rangeArgs(0, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {

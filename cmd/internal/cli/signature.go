@@ -20,7 +20,7 @@ func newSignature(a *app) *cobra.Command {
 
 func newSignatureList(a *app) *cobra.Command {
 	req := &adminv1.ListVerdictsRequest{}
-	cmd := newTagResultList(a, req, "list", "List tags with their signers", "  pontoon signature list 'team/**' --unsigned")
+	cmd := newTagResultList(a, req, "list", "List images with their signers", "  pontoon signature list 'team/**' --unsigned")
 	addUnsignedFlag(cmd, req)
 	return cmd
 }

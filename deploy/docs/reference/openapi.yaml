@@ -10680,7 +10680,7 @@ components:
         untagged:
           type: string
           format: int64
-          description: For a preview, the number of untagged images that a rule applies to. They count in unmet, pending and pulls_refused.
+          description: For a preview, the number of untagged images that a rule applies to. pulls.summary names those that would fail.
         warnings:
           type: array
           description: One sentence for each likely mistake.

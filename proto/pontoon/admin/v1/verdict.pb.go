@@ -181,7 +181,7 @@ type SetVerdictPolicyResponse struct {
 	Warnings []string `protobuf:"bytes,7,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	// The warnings that say that a rule may have no effect, each with its rule.
 	RuleWarnings []*RuleWarning `protobuf:"bytes,8,rep,name=rule_warnings,json=ruleWarnings,proto3" json:"rule_warnings,omitempty"`
-	// For a preview, the number of untagged images that a rule applies to. They count in unmet, pending and pulls_refused.
+	// For a preview, the number of untagged images that a rule applies to. pulls.summary names those that would fail.
 	Untagged int64 `protobuf:"varint,9,opt,name=untagged,proto3" json:"untagged,omitempty"`
 	// For a preview, the pulls that would change.
 	Pulls         *PullComparison `protobuf:"bytes,10,opt,name=pulls,proto3" json:"pulls,omitempty"`
