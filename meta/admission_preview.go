@@ -67,7 +67,7 @@ func differing[M proto.Message](old, next []M) (added []M) {
 // RenameAffectsPulls is false if both names have the same rules, and no attached VEX statement can lose its effect.
 func (v *View) RenameAffectsPulls(r *metav1.StartRename) bool {
 	lost, gained, err := v.CompareRules(r.GetFrom(), r.GetRepository())
-	return err != nil || len(lost)+len(gained) > 0 || r.GetMerge() || v.hasPrefix(nameKey(nil, rangeAttachments, r.GetFrom()))
+	return err != nil || len(lost)+len(gained) > 0 || v.hasPrefix(nameKey(nil, rangeAttachments, r.GetFrom()))
 }
 
 // PullOutcome is the lasting result of a pull. Unlike Pull, it is Pending while a verification or scan may still deny the pull.

@@ -10,8 +10,8 @@ import (
 func (t *txn) execute(c *metav1.Command) (*metav1.Result, error) {
 	rules := t.rules
 	result, err := t.executeCommand(c)
-	if err == nil && t.rules != rules && t.tracksRenames() {
-		t.releaseProtections()
+	if err == nil && t.rules != rules && t.tracksRenames() && t.changedProtections(rules) {
+		t.followProtections(rules)
 	}
 	if err == nil && t.system.GetVersion() >= versionOfSafeguards {
 		t.dropStaleSources()

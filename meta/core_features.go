@@ -55,7 +55,7 @@ const NewestVersion = 12
 //	11 local users; revocations outlive their robot; corrections to projects, pull-through caches and duplicate layers
 //	12 a new incarnation raises the fencing tokens; a recovery pauses the cluster; seals and leftovers; timelines
 //	   collected images enter the trash; restores in caches; former tags limit deletions by digest
-//	   revocations and aliases follow a renamed repository; merges
+//	   revocations and aliases follow a renamed repository
 const (
 	versionOfStart        = 1
 	versionOfRaises       = 2

@@ -124,7 +124,7 @@
 //     rules that they already violate, and the repository leaves only rules that the user administers.
 //     From version 12 on, untagged images are evaluated too, revocations follow the repository, and its aliases end with it.
 //   - META-24: If moving a tag is protected at a rename, that protection applies under both names until it is deleted, even
-//     after the alias is removed. From version 12 on, later rules for the former name have no effect on the repository.
+//     after the alias is removed. From version 12 on, only an admin of the current name can change or end it there.
 //   - META-25: From version 12 on, each term starts a timeline, so a copy of the cluster that is started gets its own. The
 //     timelines and the last client change show where two copies diverged, and which of them has changes that the other lacks.
 //   - GC-1: An upload is recorded before any of its data is stored. From version 10 on, its first save or commit may record

@@ -167,7 +167,9 @@ func (t *txn) setProjectProtection(c *metav1.SetProjectProtection) (*metav1.Resu
 	i, old := findEntry(row.GetProtections(), (*metav1.Protection).GetName, next.GetName())
 	label, deleting := name+"/"+clip(next.GetName()), c.GetEdit() == metav1.EntryEdit_ENTRY_EDIT_DELETE
 	next.Owner = old.GetOwner()
-	switch {
+	switch repository, inherited := strings.CutPrefix(next.GetName(), inheritedRulePrefix); {
+	case deleting && inherited && t.tracksRenames() && ParseRepository(repository) == nil:
+		return nil, t.releaseInherited(name, repository)
 	case deleting && old == nil:
 		return nil, unknown(metav1.Noun_NOUN_POLICY, "immutable tags %q: not found", label).inObject(label)
 	case old != nil && c.GetEdit() == metav1.EntryEdit_ENTRY_EDIT_CREATE:

@@ -16,6 +16,7 @@ const (
 	rangeAlias        byte = 0xc4 // name old repository -> Alias
 	rangeFormerNames  byte = 0xc5 // name repository -> FormerNames
 	rangeInheritedTag byte = 0xc6 // name repository, name tag, name old repository -> InheritedTag
+	rangeRenamedLife  byte = 0xc7 // name Life that the last rename of a repository began -> FormerLife with only created
 )
 
 // renameFeature declares the commands, key ranges and events of renames and aliases.
@@ -31,6 +32,7 @@ var renameFeature = feature{
 		{rangeAlias, "alias", restoreKeep},
 		{rangeFormerNames, "former names", restoreKeep},
 		{rangeInheritedTag, "inherited tag", restoreKeep},
+		{rangeRenamedLife, "renamed life", restoreKeep},
 	},
 	actions: actionNames{
 		metav1.Action_ACTION_START_RENAME:  "rename.start",
@@ -102,7 +104,6 @@ func (t *txn) startRename(c *metav1.StartRename) (*metav1.Result, error) {
 	r := t.renamer(&metav1.Rename{
 		From: c.GetFrom(), To: c.GetRepository(), State: metav1.RenameState_RENAME_STATE_COPYING, Started: t.stamp(),
 	})
-	r.row.Merge = c.GetMerge() && t.tracksRenames() && t.repository(r.to) != nil
 	// The limit of the actor's secret may be narrower than the rules.
 	patterns := slices.Concat(t.rights.Patterns(policy.Administer), t.rights.Limit().GetRepositories())
 	r.row.Authority = slices.DeleteFunc(patterns, func(p string) bool { return !t.rights.Allows(policy.Administer, p) })
@@ -110,20 +111,16 @@ func (t *txn) startRename(c *metav1.StartRename) (*metav1.Result, error) {
 		return nil, err
 	}
 	source := t.repository(r.from)
-	if ProjectOf(r.from) != ProjectOf(r.to) && !r.row.GetMerge() {
+	if ProjectOf(r.from) != ProjectOf(r.to) {
 		if err := (quotas{&t.contents}).standing(r.to).admit(0, source.GetTags()); err != nil {
 			return nil, err
 		}
 	}
-	r.row.Total = source.GetManifests() + source.GetTags()
-	t.setRenaming(r.from, r.from)
-	if r.row.GetMerge() {
-		t.setRenaming(r.to, r.from)
-	} else {
-		created := proto.CloneOf(source.GetCreated())
-		created.Index = t.index // the Life must sort after those of deleted repositories with the new name
-		t.addRepositoryRow(r.to, &metav1.Repository{Created: created, Kind: source.GetKind(), Deleting: true, Renaming: r.from})
-	}
+	source.Renaming, r.row.Total = r.from, source.GetManifests()+source.GetTags()
+	t.put(nameKey(nil, rangeRepository, r.from), source)
+	created := proto.CloneOf(source.GetCreated())
+	created.Index = t.index // the Life must sort after those of deleted repositories with the new name
+	t.addRepositoryRow(r.to, &metav1.Repository{Created: created, Kind: source.GetKind(), Deleting: true, Renaming: r.from})
 	r.save()
 	t.event(&metav1.Event{Action: metav1.Action_ACTION_START_RENAME, Repository: r.from, Subject: r.to})
 	return nil, nil
@@ -131,13 +128,6 @@ func (t *txn) startRename(c *metav1.StartRename) (*metav1.Result, error) {
 
 // tracksRenames reports whether the cluster version ties aliases, revocations and inherited protections to the repository.
 func (t *change) tracksRenames() bool { return t.system.GetVersion() >= versionOfScaling }
-
-// setRenaming pauses the writes to a repository for the rename from a name. An empty name resumes them.
-func (t *change) setRenaming(repository, from string) {
-	row := t.repository(repository)
-	row.Renaming = from
-	t.put(nameKey(nil, rangeRepository, repository), row)
-}
 
 func (t *txn) continueRename(c *metav1.ContinueRename) (*metav1.Result, error) {
 	limit, err := checkLimit(c.GetLimit())
@@ -164,11 +154,6 @@ func (r renamer) copyStep(limit int) error {
 	if err := r.checkNotFrozen(); err != nil {
 		return err
 	}
-	if r.row.GetMerge() { // the copies can be pulled at once
-		if err := r.moveRevocations(); err != nil {
-			return err
-		}
-	}
 	admission := &renameAdmission{renamer: r}
 	done, err := r.walk(r.from, r.copyStages(admission), limit)
 	if err != nil {
@@ -191,14 +176,8 @@ func (r renamer) switchNames() error {
 	t.addActivity(r.from, 0, -source.GetPulls())
 	hidden := &metav1.Repository{Created: source.GetCreated(), Kind: source.GetKind(), Deleting: true, Renaming: r.from}
 	t.put(nameKey(nil, rangeRepository, r.from), hidden)
-	if r.row.GetMerge() { // each step has updated the counters
-		target.Renaming, target.Tagged = "", t.index
-		t.put(nameKey(nil, rangeRepository, r.to), target)
-	} else {
-		visible := &metav1.Repository{Created: target.GetCreated(), Kind: target.GetKind(), Tagged: t.index}
-		t.put(nameKey(nil, rangeRepository, r.to), visible)
-		t.count(r.to, counterDelta{source.GetBytes(), source.GetManifests(), source.GetTags()})
-	}
+	t.put(nameKey(nil, rangeRepository, r.to), &metav1.Repository{Created: target.GetCreated(), Kind: target.GetKind(), Tagged: t.index})
+	t.count(r.to, counterDelta{source.GetBytes(), source.GetManifests(), source.GetTags()})
 	t.addActivity(r.to, source.GetLastPush(), source.GetPulls())
 	r.moveAliases()
 	r.decide(metav1.RenameState_RENAME_STATE_CLEANING)
@@ -216,14 +195,10 @@ func (r renamer) deleteStep(hidden string, limit int, final metav1.RenameState) 
 	done, err := r.walk(hidden, r.deleteStages(hidden), limit)
 	if done {
 		r.tx.dropRepositoryRow(hidden)
-		r.end(final)
+		r.row.State, r.row.Until = final, r.tx.now()+renameKept
+		r.tx.putEmpty(dueKey(r.row.GetUntil(), nameKey(nil, rangeRename, r.from)))
 	}
 	return err
-}
-
-func (r renamer) end(final metav1.RenameState) {
-	r.row.State, r.row.Until = final, r.tx.now()+renameKept
-	r.tx.putEmpty(dueKey(r.row.GetUntil(), nameKey(nil, rangeRename, r.from)))
 }
 
 // expireRename is the cleanup task for the row of an ended rename. A later rename may have replaced the row.
@@ -244,12 +219,10 @@ func (t *txn) cancelRename(c *metav1.CancelRename) (*metav1.Result, error) {
 	if t.rights.Subject() == "" {
 		r.row.Failure = c.GetFailure()
 	}
-	t.setRenaming(r.from, "")
+	source := t.repository(r.from)
+	source.Renaming = ""
+	t.put(nameKey(nil, rangeRepository, r.from), source)
 	r.decide(metav1.RenameState_RENAME_STATE_UNDOING)
-	if r.row.GetMerge() {
-		t.setRenaming(r.to, "")
-		r.end(metav1.RenameState_RENAME_STATE_UNDONE)
-	}
 	r.save()
 	t.event(&metav1.Event{Action: metav1.Action_ACTION_CANCEL_RENAME, Repository: r.from, Subject: r.to})
 	return nil, nil

@@ -22,13 +22,13 @@ func (r renamer) checkNames() error {
 	switch alias := t.alias(r.to); {
 	case source == nil || source.GetDeleting():
 		return unknown(noun, "repository %s: not found", r.from)
-	case isCached(source) || (r.row.GetMerge() && isCached(target)) || t.proxyOf(r.to) != nil:
+	case isCached(source) || t.proxyOf(r.to) != nil:
 		return Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_PROXY, "a repository cannot be moved into or out of a pull-through cache")
-	case previous != nil && !renameEnded(previous), source.GetRenaming() != "":
+	case previous != nil && !renameEnded(previous):
 		return conflict(noun, "repository %s: an earlier rename has not finished: try again later", r.from)
-	case HiddenByRename(target), r.row.GetMerge() && target.GetRenaming() != "":
+	case HiddenByRename(target):
 		return conflict(noun, "repository %s: another rename still uses this name: try again later", r.to)
-	case target != nil && !r.row.GetMerge(), target.GetDeleting(), r.to == r.from:
+	case target != nil:
 		return conflict(noun, "repository %s: already exists", r.to)
 	case alias != nil && alias.GetTarget() != r.from:
 		return conflict(noun, "%s is a former name of another repository: remove that alias first", r.to)

@@ -5,6 +5,10 @@ import (
 	"strings"
 	"testing"
 
+	"google.golang.org/protobuf/encoding/protowire"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protoreflect"
+
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
@@ -158,38 +162,148 @@ func TestRenameChecksUntaggedImagesAgainstRulesThatDenyPulls(t *testing.T) {
 	}
 }
 
-func TestRenameIntoAnExistingRepositoryLosesNothing(t *testing.T) {
-	const merge = `start_rename {from: "a/old" repository: "b/new" merge: true}`
-	for _, canceledAfter := range []int{0, 3, 16} {
-		s := fullRepository(t)
-		s.accept("raise-version to=12\nput repo=b/new digest=@newer tags=latest,v2")
-		before := s.view()
-		s.accept(merge)
-		s.reject("frozen", "put repo=b/new digest=@late")
-		s.reject("conflict", `start_rename {from: "b/new" repository: "c/new"}`)
-		for range canceledAfter {
-			s.renameStep("b/new")
+func TestARestoreFindsARenamedRepositoryThatWasOrIsDeleted(t *testing.T) {
+	for _, trashed := range []bool{true, false} {
+		s := smallRepository(t, NewestVersion)
+		life := s.view().life("a/old").Created
+		if trashed {
+			s.accept("delete-repo repo=a/old limit=100")
 		}
-		s.accept(`cancel_rename {from: "a/old"}`)
-		s.finishRename("b/new")
-		checkComplete(t, before, s.view(), "a/old")
-		s.accept(merge)
-		s.finishRename("b/new")
-		s.wantOldNameServes("b/new")
-		v := s.view()
-		got, old := v.repository("b/new"), before.repository("a/old")
-		if got.GetManifests() != old.GetManifests()+1 || got.GetTags() != 3 || len(rowsOf(v, rangePin)) != 1 {
-			t.Errorf("the repository is %v, and was %v", got, old)
+		earlier := s.backup()
+		s.accept(`restore_repository {repository: "a/old" life: %d}
+			restore_repository {repository: "a/old" life: %[1]d done: true}`, life)
+		s.renameTo("b/new")
+		s.accept(`remove_alias {name: "a/old"}`+"\n%s", revocationLine("", "b/new", false))
+		if !trashed {
+			s.accept("delete-repo repo=b/new limit=100")
+			s.clock += 1000 * hour
+			s.accept("tidy\ntidy\n" + `delete_project {project: "b"}`)
 		}
-		if Digest(v.tag("b/new", "latest").GetDigest()) != digestOf("newer") {
-			t.Error("the newer tag was replaced")
-		}
-		s.accept("restore repo=b/new tag=v0")
-		s.reject("immutable", "put repo=b/new digest=@newer tags=v1")
+		s.restoredFrom(earlier, s.backup()).wantRevoked("a/old", true)
 	}
-	for tag, kind := range map[string]string{"v1": "conflict", "v0": "immutable"} {
-		s := fullRepository(t)
-		s.accept("raise-version to=12\nput repo=b/new digest=@other tags=%s\n"+merge, tag)
-		s.reject(kind, `continue_rename {from: "a/old" repository: "b/new" limit: 300}`)
+}
+
+// Only finalizeUpgrade converts earlier renames, so no option of the policies may make a restore raise the version to 12.
+func TestARestoreLeavesTheConversionOfRenamesToTheUpgrade(t *testing.T) {
+	var fill func(m protoreflect.Message)
+	fill = func(m protoreflect.Message) {
+		for i := range m.Descriptor().Fields().Len() {
+			switch f := m.Descriptor().Fields().Get(i); {
+			case f.IsMap():
+			case f.IsList() && f.Message() != nil:
+				fill(m.Mutable(f).List().AppendMutable().Message())
+			case f.Message() != nil:
+				fill(m.Mutable(f).Message())
+			default: // decoding sets a field of any kind
+				field := protowire.AppendVarint(protowire.AppendTag(nil, f.Number(), protowire.VarintType), 1)
+				field = protowire.AppendString(protowire.AppendTag(field, f.Number(), protowire.BytesType), "x")
+				if err := (proto.UnmarshalOptions{Merge: true, DiscardUnknown: true}).Unmarshal(field, m.Interface()); err != nil {
+					t.Fatal(err)
+				}
+			}
+		}
+	}
+	for _, m := range []proto.Message{&metav1.Policy{}, &metav1.VerdictPolicy{}} {
+		fill(m.ProtoReflect())
+		if got := optionsVersion(m); got == 0 || got >= versionOfScaling {
+			t.Errorf("a complete %T needs version %d", m, got)
+		}
+	}
+	s := smallRepository(t, versionOfRevocations)
+	s.accept("protect name=releases repos=a/** tags=v* move=nobody")
+	s.renameTo("b/new")
+	earlier := s.backup()
+	s.accept("raise-version to=12")
+	s = s.restoredFrom(earlier, s.backup())
+	s.reject("immutable", "put repo=b/new digest=@n tags=v1")
+	s.accept("raise-version to=12")
+	s.reject("immutable", "put repo=b/new digest=@n tags=v1")
+}
+
+const (
+	protectInA       = `set_project_protection %s {project: "a" protection {name: "p" %s}}`
+	immutableV       = `tags: "v*" move: "nobody"`
+	releaseInherited = `set_project_protection %s {project: %q protection {name: "inherited:b/new"} edit: ENTRY_EDIT_DELETE}`
+)
+
+func TestOnlyAnAdminOfTheNewNameReleasesTheTagsOfARenamedRepository(t *testing.T) {
+	const move = "put as=user:bob repo=b/new digest=@o tags="
+	for _, edit := range []string{
+		`protection {name: "p"} edit: ENTRY_EDIT_DELETE`,
+		`protection {name: "p" tags: "x" move: "nobody"}`,
+		`protection {name: "p" tags: "v*" move: "user:bob"}`,
+		`protection {name: "p" tags: "v*" delete: "nobody"}`,
+		`protection {name: "p" tags: "v*" except_tags: "v*" move: "nobody"}`,
+	} {
+		for _, as := range []string{"as=user:ann", ""} {
+			s := smallRepository(t, NewestVersion)
+			s.accept(protectInA, "as=user:ann", immutableV)
+			s.renameTo("b/new")
+			s.accept(`set_project_protection %s {project: "a" %s}`, as, edit)
+			s.accept("put repo=b/new digest=@n tags=v2")
+			if as != "" {
+				s.reject("immutable", move+"v1")
+				s.reject("immutable", move+"v2")
+				s.reject("unknown", fmt.Sprintf(releaseInherited, as, "a"))
+				s.accept(releaseInherited, "as=user:bob", "b")
+				s.accept(protectInA, as, immutableV)
+			}
+			s.accept(move + "v1,v2")
+		}
+	}
+	s := smallRepository(t, NewestVersion)
+	s.accept(protectInA, "", immutableV)
+	s.renameTo("b/new")
+	s.reject("denied", fmt.Sprintf(releaseInherited, "as=user:bob", "b"))
+	s.accept(releaseInherited, "", "b")
+	s.accept(move + "v1")
+}
+
+func TestRenamesAddNoWorkToUnrelatedChanges(t *testing.T) {
+	s := smallRepository(t, NewestVersion)
+	s.accept(protectInA, "", immutableV)
+	create := &metav1.Command{Kind: &metav1.Command_CreateProject{CreateProject: &metav1.CreateProject{Project: "c"}}}
+	allocations := func() float64 {
+		v := s.view()
+		return testing.AllocsPerRun(3, func() {
+			if _, err := v.Try(create); err != nil {
+				t.Fatal(err)
+			}
+		})
+	}
+	before := allocations()
+	for i := range 50 {
+		s.accept(`put repo=a/r%d digest=@m
+			start_rename {from: "a/r%[1]d" repository: "b/r%[1]d"}
+			continue_rename {from: "a/r%[1]d" repository: "b/r%[1]d" limit: 300}`, i)
+	}
+	if after := allocations(); after > before+200 {
+		t.Errorf("creating a project makes %v allocations, and made %v before the renames", after, before)
+	}
+	s.accept("%s\n%s", revocationLine("", "a/**", false), revocationLine("", "b/**", false))
+	s.accept(`start_rename {from: "a/old" repository: "b/new"}`)
+	tx, _, err := s.view().try([]*metav1.Command{RenameStep("a/old", "b/new")})
+	_, written := tx.buf.writes[string(revocationKey(nil, metav1.Revoked_REVOKED_IMAGE, digestOf("m").Bytes()))]
+	if written || err != nil {
+		t.Errorf("an unchanged revocation was written: %t, %v", written, err)
+	}
+}
+
+func TestUpgradeFindsTheRevocationsOfRenamesWithoutAnAlias(t *testing.T) {
+	for want, wait := range map[string]int64{" in c/new": 0, " in a/old": renameKept + hour} {
+		s := smallRepository(t, versionOfRevocations)
+		s.accept("%s", revocationLine("", "a/old", false))
+		s.renameTo("b/new")
+		s.accept(`start_rename {from: "b/new" repository: "c/new"}
+			continue_rename {from: "b/new" repository: "c/new" limit: 300}
+			remove_alias {name: "a/old"}
+			remove_alias {name: "b/new"}`)
+		s.clock += wait
+		s.accept("tidy")
+		if got, err := s.view().CheckUpgrade(0); len(got) != 1 || !strings.HasSuffix(got[0].Message, want) {
+			t.Errorf("the upgrade announces %v, %v", got, err)
+		}
+		s.accept("raise-version to=12")
+		s.wantRevoked("c/new", wait == 0)
 	}
 }

@@ -14,8 +14,11 @@ import (
 // A tag that is served under a former name, where moving it is protected, inherits that protection (META-24). Its row in
 // rangeInheritedTag protects it under the new name, and a tombstone under the former one. Both outlive the alias.
 //
-// A protection counts only if it existed at the rename (FormerNames.protections), and still exists. The admins of the former name
-// can therefore release a tag, but never lock one.
+// From version 12 on, the repository has copies of the protections at the rename (FormerNames.protections), and only these count.
+// Only an admin of the current name can change a copy: by changing its rule, or with releaseInherited.
+
+// inheritedRulePrefix and a repository form the name by which SetProjectProtection deletes the repository's inherited protections.
+const inheritedRulePrefix = "inherited:"
 
 // tagContent is a digest with its media type.
 type tagContent interface {
@@ -57,18 +60,24 @@ func (g Guard) checkTombstone(name, tag string, next *metav1.Tombstone) error {
 
 // checkMoveUnder checks moving a tag against the protections of the repository's current name, or those inherited from a former one.
 func (g Guard) checkMoveUnder(name, tag string) error {
-	forbids := func(p *metav1.Protection) bool {
-		return protectsUnder(p, name, tag) && !slices.ContainsFunc(p.GetMove(), g.rights.Includes)
+	if name == g.repository || g.access.system.GetVersion() < versionOfScaling {
+		return g.rights.Unprotected(name, tag, policy.Move)
 	}
-	recorded := name != g.repository && g.access.system.GetVersion() >= versionOfScaling
-	if recorded && !slices.ContainsFunc(g.access.r.formerNames(g.repository).GetProtections(), forbids) {
-		return nil
-	}
-	return g.rights.Unprotected(name, tag, policy.Move)
+	return g.rights.UnprotectedBy(g.access.r.inheritedProtections(g.repository, name, tag), name, tag, policy.Move)
 }
 
-func protectsUnder(p *metav1.Protection, former, tag string) bool {
-	return slices.Contains(p.GetRepositories(), former) && policy.Protects(p, tag)
+func (r *rows) inheritedProtections(repository, former, tag string) []*metav1.Protection {
+	return slices.DeleteFunc(slices.Clone(r.formerNames(repository).GetProtections()), func(p *metav1.Protection) bool {
+		return p.GetRepositories()[0] != former || !policy.Protects(p, tag)
+	})
+}
+
+// isMoveProtectedUnder reports whether moving a tag is protected under the current or a former name of a repository.
+func (t *change) isMoveProtectedUnder(repository, name, tag string) bool {
+	if name == repository || !t.tracksRenames() {
+		return isMoveProtected(t.rules, name, tag)
+	}
+	return len(t.inheritedProtections(repository, name, tag)) > 0
 }
 
 // moveProtections returns the protections that restrict tag moves under a name, in the form of FormerNames.protections.
@@ -77,6 +86,7 @@ func moveProtections(rules *policy.Rules, name string) (all []*metav1.Protection
 		if len(p.GetMove()) > 0 {
 			all = append(all, &metav1.Protection{
 				Name: p.GetName(), Repositories: []string{name}, Tags: p.GetTags(), ExceptTags: p.GetExceptTags(), Move: p.GetMove(),
+				Owner: p.GetOwner(),
 			})
 		}
 	}
@@ -94,7 +104,7 @@ func (r renamer) protectionsAfter() []*metav1.Protection {
 			all = append(all, p)
 		}
 	}
-	return all
+	return slices.DeleteFunc(all, func(p *metav1.Protection) bool { return p.GetRepositories()[0] == r.to })
 }
 
 // eachFormerNames calls fn for each name that starts with prefix, and that a repository was renamed to.
@@ -108,27 +118,87 @@ func (r *rows) eachFormerNames(prefix string, fn func(repository string, row *me
 	})
 }
 
-// releaseProtections deletes the inherited protections whose rules were deleted, so that a later rule does not revive them.
-func (t *change) releaseProtections() {
-	deleted := func(p *metav1.Protection) bool {
-		return !slices.ContainsFunc(moveProtections(t.rules, p.GetRepositories()[0]), func(rule *metav1.Protection) bool {
-			return rule.GetName() == p.GetName() || slices.Equal(rule.GetTags(), p.GetTags()) // it may have been edited or renamed
-		})
+// changedProtections reports whether the command has changed a protection of the registry or of a project.
+func (t *change) changedProtections(before *policy.Rules) bool {
+	differ := func(a, b *metav1.Policy) bool {
+		return !proto.Equal(&metav1.Policy{Protections: a.GetProtections()}, &metav1.Policy{Protections: b.GetProtections()})
 	}
+	changed := differ(before.Policy(), t.rules.Policy())
+	for key := range t.buf.writes { // the order has no effect
+		if key[0] == rangeProject {
+			project, _ := cutName([]byte(key[1:]))
+			changed = changed || differ(before.ProjectPolicy(project), t.rules.ProjectPolicy(project))
+		}
+	}
+	return changed
+}
+
+// followProtections repeats the command's changes of protections in the renamed repositories that the actor administers.
+func (t *change) followProtections(before *policy.Rules) {
 	t.eachFormerNames("", func(repository string, row *metav1.FormerNames) {
-		if slices.ContainsFunc(row.GetProtections(), deleted) {
-			row.Protections = slices.DeleteFunc(row.Protections, deleted)
-			t.put(nameKey(nil, rangeFormerNames, repository), row)
+		next := &metav1.FormerNames{Aliases: row.GetAliases()}
+		for _, p := range row.GetProtections() {
+			if edited := followRule(p, before, t.rules); edited != nil {
+				next.Protections = append(next.Protections, edited)
+			}
+		}
+		if !proto.Equal(row, next) && t.rights.Allows(policy.Administer, repository) {
+			t.put(nameKey(nil, rangeFormerNames, repository), next)
 		}
 	})
 }
 
+// followRule returns an inherited protection with the fields that have changed in its rule, or nil if the rule was deleted.
+// It ignores a change of the tag patterns that only adds tags.
+func followRule(p *metav1.Protection, before, after *policy.Rules) *metav1.Protection {
+	old, rules := moveProtections(before, p.GetRepositories()[0]), moveProtections(after, p.GetRepositories()[0])
+	named := func(rule *metav1.Protection) bool { return rule.GetName() == p.GetName() }
+	i, j := slices.IndexFunc(old, named), slices.IndexFunc(rules, named)
+	if i < 0 {
+		return p
+	}
+	if j < 0 { // the rule may have been renamed
+		j = slices.IndexFunc(rules, func(rule *metav1.Protection) bool { return slices.Equal(rule.GetTags(), old[i].GetTags()) })
+	}
+	if j < 0 {
+		return nil
+	}
+	was, rule, next := old[i], rules[j], proto.CloneOf(p)
+	next.Name = rule.GetName()
+	dropsTags := slices.ContainsFunc(p.GetTags(), func(pattern string) bool { return !policy.MatchesTag(rule.GetTags(), pattern) })
+	if dropsTags && !slices.Equal(was.GetTags(), rule.GetTags()) {
+		next.Tags = rule.GetTags()
+	}
+	if !slices.Equal(was.GetExceptTags(), rule.GetExceptTags()) {
+		next.ExceptTags = rule.GetExceptTags()
+	}
+	if !slices.Equal(was.GetMove(), rule.GetMove()) {
+		next.Move = rule.GetMove()
+	}
+	return next
+}
+
+// releaseInherited deletes the inherited protections of a repository.
+func (t *txn) releaseInherited(project, repository string) error {
+	row, label := t.formerNames(repository), inheritedRulePrefix+clip(repository)
+	if ProjectOf(repository) != project || !t.rights.Allows(policy.Administer, repository) || len(row.GetProtections()) == 0 {
+		return unknown(metav1.Noun_NOUN_POLICY, "immutable tags %q: not found", label)
+	}
+	for _, p := range row.GetProtections() {
+		if slices.Contains(p.GetOwner(), policy.Everything) && !t.rights.Allows(policy.Administer, policy.Everything) {
+			return Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_POLICY,
+				"immutable tags %q: were set by a registry-wide admin, and only such an admin can change them", label)
+		}
+	}
+	t.put(nameKey(nil, rangeFormerNames, repository), &metav1.FormerNames{Aliases: row.GetAliases()})
+	t.projectEvent(metav1.Action_ACTION_REMOVE_PROTECTION, project, project+"/"+label)
+	return nil
+}
+
 // inheritProtections records the content of a tag for each alias under which moving the tag is protected.
 func (t *change) inheritProtections(repository, tag string, d Digest) {
-	former := t.formerNames(repository)
-	for _, alias := range former.GetAliases() {
-		inherited := slices.ContainsFunc(former.GetProtections(), func(p *metav1.Protection) bool { return protectsUnder(p, alias, tag) })
-		if (inherited || !t.tracksRenames()) && isMoveProtected(t.rules, alias, tag) {
+	for _, alias := range t.formerNames(repository).GetAliases() {
+		if t.isMoveProtectedUnder(repository, alias, tag) {
 			mediaType := t.manifest(repository, d).GetMediaType()
 			t.put(addName(inheritedPrefix(repository, tag), alias), &metav1.InheritedTag{Digest: d.Bytes(), MediaType: mediaType})
 			t.put(tombstoneKey(alias, tag), &metav1.Tombstone{Digest: d.Bytes(), MediaType: mediaType})
@@ -146,7 +216,7 @@ func (r renamer) keepImmutable(tag string, content *metav1.Tombstone) error {
 
 // inherit records the content that a tag has had under a former name, if moving it is protected there.
 func (r renamer) inherit(tag, former string, content tagContent) {
-	if !isMoveProtected(r.tx.rules, former, tag) {
+	if !r.tx.isMoveProtectedUnder(r.from, former, tag) {
 		return
 	}
 	if key := addName(inheritedPrefix(r.to, tag), former); !r.tx.has(key) {

@@ -12,20 +12,15 @@ import (
 // renameStage is one pass over a repository's rows in a key range.
 type renameStage struct {
 	prefix byte
-	visit  renameVisit
+	// visit handles one row, and returns the number of other rows that it has changed. It may keep key and value.
+	visit func(key, value []byte) (work int, err error)
 }
-
-// renameVisit handles one row, and returns the number of other rows that it has changed. It may keep key and value.
-type renameVisit func(key, value []byte) (work int, err error)
 
 // stageUntagged is the prefix of the second pass over rangeManifest. Rename.next identifies a pass by its prefix.
 const stageUntagged = rangeRename
 
 // copyStages returns the passes over the source. History precedes tags, because a failover reverts a tag by its history.
 func (r renamer) copyStages(admission *renameAdmission) []renameStage {
-	if r.row.GetMerge() {
-		return r.mergeStages(admission)
-	}
 	stages := []renameStage{
 		{rangeManifest, r.copyManifest},
 		{rangePendingDeletion, r.copyPendingDeletion},
@@ -165,26 +160,15 @@ func (r renamer) copyManifest(key, value []byte) (int, error) {
 func (t *change) copyManifestState(from, to string, d Digest, row *metav1.Manifest) int {
 	row.Copy = promotedCopy(from, row)
 	t.put(inRepository(nil, rangeManifest, to, d), row)
-	t.copyVerdict(from, to, d)
-	reports{t}.promoteAttachments(from, to, d)
-	return t.copyUse(from, to, d)
-}
-
-// copyUse copies the last pull and the pins of a manifest, unless the target has later ones. It returns the number of pins.
-func (t *change) copyUse(from, to string, d Digest) int {
-	if pulls := t.pulls(from, d); pulls.GetCount() > 0 && pulls.GetLastIndex() >= t.pulls(to, d).GetLastIndex() {
+	if pulls := t.pulls(from, d); pulls.GetCount() > 0 {
 		t.put(inRepository(nil, rangePulls, to, d), pulls)
 	}
+	t.copyVerdict(from, to, d)
+	reports{t}.promoteAttachments(from, to, d)
 	all, _, _ := t.pinsUnder(inRepository(nil, rangePin, from, d), nil, maxPins, t.now()) // the error is kept in rows.err
 	for _, pin := range all {
 		_, rest := cutName(pin.Key[1:])
 		key := append(nameKey(nil, rangePin, to), rest...)
-		if old := (&metav1.Pin{}); t.tracksRenames() && t.read(bytes.Clone(key), old) {
-			if old.GetUntil() >= pin.GetUntil() {
-				continue
-			}
-			t.dropPin(bytes.Clone(key), old)
-		}
 		t.putEmpty(dueKey(pin.GetUntil(), key))
 		t.put(key, pin.Pin)
 	}
@@ -193,15 +177,11 @@ func (t *change) copyUse(from, to string, d Digest) int {
 
 // updateRenameCopy repeats copyManifestState after a change, if a rename has already copied the manifest.
 func (t *change) updateRenameCopy(repository string, d Digest) {
-	if row := t.repository(repository); row.GetRenaming() != repository || row.GetDeleting() {
+	if row := t.repository(repository); row.GetRenaming() == "" || row.GetDeleting() {
 		return
 	}
 	to := t.rename(repository).GetTo()
 	if t.manifest(to, d) == nil {
-		return
-	}
-	if t.rename(repository).GetMerge() { // the target keeps its own state
-		t.copyUse(repository, to, d)
 		return
 	}
 	t.deleteVerdict(to, d)
@@ -274,8 +254,7 @@ func (r renamer) copyHistoryEntry(key, value []byte) (int, error) {
 	for next := [][]byte{v.GetDigest()}; len(next) > 0; next = next[1:] {
 		d := Digest(next[0])
 		held := r.tx.held(v.Life, d)
-		live := r.row.GetMerge() && r.tx.manifest(r.to, d) != nil
-		if held == nil || live || r.tx.has(to.key(rangeHeld, d)) {
+		if held == nil || r.tx.has(to.key(rangeHeld, d)) {
 			continue
 		}
 		held.Manifest.Copy = promotedCopy(r.from, held.GetManifest())

@@ -24,7 +24,7 @@ var (
 	droppedRanges = []byte{rangeWanted, rangeTargetVerdict}
 	// keptRanges keep their rows under the old name.
 	keptRanges = []byte{
-		rangeRename, rangeAlias, rangeFormerNames, rangeTombstone, rangeInheritedTag, // describe the name itself
+		rangeRename, rangeAlias, rangeFormerNames, rangeTombstone, rangeInheritedTag, rangeRenamedLife, // describe the name itself
 		rangeLife,                                                  // earlier repositories of that name
 		rangeDue, rangeUpload, rangeMirrorUpload, rangeScanRequest, // expire
 		rangeSeen, rangeMirrorFailure, rangeTicket, // describe other systems

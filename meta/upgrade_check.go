@@ -36,6 +36,8 @@ var upgradeChecks = []struct {
 		"change the clients that pull them, and run `pontoon repo alias delete NAME`"},
 	{versionOfScaling, (*View).revocationsToMove, "applies these revocations again, which a rename had lifted",
 		"revoke under the new name, or delete the revocation"},
+	{versionOfScaling, (*View).strandedRevocations, "cannot move these revocations, whose repositories were deleted or renamed",
+		"revoke under the new name, and delete the old revocation"},
 	{NewestVersion, (*View).storedOptions, "enables these options, which an older node stored and ignored",
 		"save the objects again without them"},
 }

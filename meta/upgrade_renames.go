@@ -23,11 +23,17 @@ func (t *txn) upgradeRenames() {
 			row.Protections = append(row.Protections, moveProtections(t.rules, former)...)
 		}
 		t.put(nameKey(nil, rangeFormerNames, repository), row)
+		t.putRenamedLife(repository)
 	})
 	t.eachLiftedRevocation(func(v *metav1.Revocation, to string) {
-		t.putRevocations(v.GetWhat(), v.GetId(), withInherited(t.revocations(v.GetWhat(), v.GetId()), v, to))
+		if all, added := withInherited(t.revocations(v.GetWhat(), v.GetId()), v, to); added {
+			t.putRevocations(v.GetWhat(), v.GetId(), all)
+		}
 	})
-	for _, alias := range t.orphanedAliases() {
+	for _, alias := range allRows[metav1.Alias](&t.rows, prefixKey(nil, rangeAlias)) {
+		if !t.isOrphaned(alias) {
+			continue
+		}
 		l := Life{Repository: alias.GetTarget()}
 		for _, former := range allRows[metav1.FormerLife](&t.rows, livesPrefix(l.Repository)) {
 			if former.GetCreated().GetClusterTime() <= alias.GetCreated().GetClusterTime() {
@@ -40,9 +46,13 @@ func (t *txn) upgradeRenames() {
 
 // eachLiftedRevocation calls fn for each revocation that covered a repository until it was renamed, with the current name.
 func (r *rows) eachLiftedRevocation(fn func(v *metav1.Revocation, to string)) {
-	revocations := r.allRevocations(math.MaxInt)
-	for _, alias := range allRows[metav1.Alias](r, prefixKey(nil, rangeAlias)) {
-		for _, v := range revocations {
+	byProject := map[string][]*metav1.Revocation{} // only ** spans projects, and no rename leaves it
+	for _, v := range r.allRevocations(math.MaxInt) {
+		project := ProjectOf(v.GetRepositories())
+		byProject[project] = append(byProject[project], v)
+	}
+	for _, alias := range r.knownRenames() {
+		for _, v := range byProject[ProjectOf(alias.GetName())] {
 			if v.GetSet().GetIndex() <= alias.GetCreated().GetIndex() && revokesOnly(v, alias.GetName(), alias.GetTarget()) {
 				fn(v, alias.GetTarget())
 			}
@@ -50,18 +60,37 @@ func (r *rows) eachLiftedRevocation(fn func(v *metav1.Revocation, to string)) {
 	}
 }
 
-// orphanedAliases returns the aliases whose repository was deleted. A later repository may have its name.
-func (r *rows) orphanedAliases() []*metav1.Alias {
-	return slices.DeleteFunc(allRows[metav1.Alias](r, prefixKey(nil, rangeAlias)), func(alias *metav1.Alias) bool {
-		row := r.repository(alias.GetTarget())
-		return row != nil && !row.GetDeleting() && row.GetCreated().GetClusterTime() <= alias.GetCreated().GetClusterTime()
-	})
+// knownRenames returns the aliases, including deleted ones whose renames are still recorded.
+func (r *rows) knownRenames() []*metav1.Alias {
+	all := allRows[metav1.Alias](r, prefixKey(nil, rangeAlias))
+	for _, first := range allRows[metav1.Rename](r, prefixKey(nil, rangeRename)) {
+		if !switchedAfter(first, 0) || r.alias(first.GetFrom()) != nil {
+			continue
+		}
+		last := first
+		for switchedAfter(r.rename(last.GetTo()), last.GetDecided().GetIndex()) {
+			last = r.rename(last.GetTo())
+		}
+		all = append(all, &metav1.Alias{Name: first.GetFrom(), Target: last.GetTo(), Created: first.GetDecided()})
+	}
+	return all
+}
+
+func switchedAfter(row *metav1.Rename, index uint64) bool {
+	switched := row.GetState() == metav1.RenameState_RENAME_STATE_CLEANING || row.GetState() == metav1.RenameState_RENAME_STATE_DONE
+	return switched && row.GetDecided().GetIndex() > index
+}
+
+// isOrphaned reports whether the repository of an alias was deleted. A later repository may have its name.
+func (r *rows) isOrphaned(alias *metav1.Alias) bool {
+	row := r.repository(alias.GetTarget())
+	return row == nil || row.GetDeleting() || row.GetCreated().GetClusterTime() > alias.GetCreated().GetClusterTime()
 }
 
 // aliasesToEnd returns the orphaned aliases that still serve pulls.
 func (v *View) aliasesToEnd(int64) (names []string) {
-	for _, alias := range v.orphanedAliases() {
-		if v.repository(alias.GetTarget()) != nil {
+	for _, alias := range allRows[metav1.Alias](&v.rows, prefixKey(nil, rangeAlias)) {
+		if v.isOrphaned(alias) && v.repository(alias.GetTarget()) != nil {
 			names = append(names, alias.GetName())
 		}
 	}
@@ -74,5 +103,18 @@ func (v *View) revocationsToMove(int64) (names []string) {
 			names = append(names, RevokedName(r)+" in "+to)
 		}
 	})
+	return names
+}
+
+// strandedRevocations returns the revocations for a name that may have been renamed, although no record of that is left.
+func (v *View) strandedRevocations(int64) (names []string) {
+	anyRenamed := v.hasPrefix(prefixKey(nil, rangeFormerNames))
+	for _, r := range v.allRevocations(math.MaxInt) {
+		name := r.GetRepositories()
+		known := v.repository(name) != nil || v.alias(name) != nil || switchedAfter(v.rename(name), 0)
+		if anyRenamed && !known && ParseRepository(name) == nil {
+			names = append(names, RevokedName(r)+" in "+name)
+		}
+	}
 	return names
 }

@@ -20,6 +20,12 @@ type renameService struct {
 	hasTokenServer bool
 }
 
+// replicatedCopyAdvice explains how to repeat a rename on a replication target. Arguments 2 and 3 are the old and the new name.
+const replicatedCopyAdvice = "If replication created %[3]s, do not delete it: replicated deletions would remove its tags at both sites. " +
+	"Instead, run and pause the rules of both sites, and run `pontoon repo rename %[3]s %[3]s-copy`, " +
+	"`pontoon repo alias delete %[3]s` and `pontoon repo rename %[2]s %[3]s`. " +
+	"Then resume and run the rules, starting with the rule that copies to this site"
+
 func (s renameService) RenameRepository(
 	ctx context.Context, req *adminv1.RenameRepositoryRequest,
 ) (*adminv1.RenameRepositoryResponse, error) {
@@ -27,7 +33,7 @@ func (s renameService) RenameRepository(
 	if err := cmp.Or(meta.ParseRepository(from), meta.ParseRepository(to)); err != nil {
 		return nil, err
 	}
-	rename := &metav1.StartRename{From: from, Repository: to, Merge: req.GetMerge()}
+	rename := &metav1.StartRename{From: from, Repository: to}
 	start := &metav1.Command{Envelope: envelope(ctx), Kind: &metav1.Command_StartRename{StartRename: rename}}
 	out := &adminv1.RenameRepositoryResponse{}
 	err := s.access.viewAccounts(ctx, from, func(v callerView, known accounts) error {
@@ -40,18 +46,13 @@ func (s renameService) RenameRepository(
 		}
 		complete, err := v.tryRename(start)
 		_, absent := v.Repository(to) // the View retains a storage error
-		if absent == nil && from != to && !req.GetMerge() && meta.KindOf(err) == metav1.Kind_KIND_CONFLICT {
-			return fmt.Errorf("%w; if it is a replicated copy, do not delete it: run `pontoon repo rename %s %s --merge`", err, from, to)
+		if absent == nil && from != to && meta.KindOf(err) == metav1.Kind_KIND_CONFLICT {
+			return fmt.Errorf("%w. "+replicatedCopyAdvice, err, from, to)
 		}
 		if err != nil || !req.GetDryRun() {
 			return err
 		}
 		out.Preview, err = renamePreview{v, from, to, s.throttleIfLong(ctx)}.build(known, complete)
-		if absent == nil {
-			out.Preview.Warnings = append(out.Preview.Warnings,
-				"a merge cannot be undone, and tags that were moved or deleted in "+to+" also change under the old name",
-				"the revocations of "+from+" will also apply to the images in "+to+", which this preview does not check")
-		}
 		if s.hasTokenServer {
 			out.Preview.Warnings = append(out.Preview.Warnings,
 				"clients of the token server (auth.token) can no longer pull the old name, unless it grants both names in one token")

@@ -273,7 +273,12 @@ func (r Rights) Unprotected(repository, tag string, act Act) error {
 	if act == Create {
 		return nil
 	}
-	for _, p := range r.rules.Protections(repository, tag) {
+	return r.UnprotectedBy(r.rules.Protections(repository, tag), repository, tag, act)
+}
+
+// UnprotectedBy is like Unprotected for the given protections, which must match the tag. act must not be Create.
+func (r Rights) UnprotectedBy(protections []*metav1.Protection, repository, tag string, act Act) error {
+	for _, p := range protections {
 		allowed, verb := p.GetMove(), "move"
 		if act == Drop {
 			allowed, verb = p.GetDelete(), "delete"

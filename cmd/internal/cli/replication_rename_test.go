@@ -60,3 +60,41 @@ func TestRunsDuringARenameDeleteNothingOnAnotherCluster(t *testing.T) {
 		target.wantEqual(target.tag("team/new", "v1"), im.Digest)
 	})
 }
+
+// The steps are those of "Repeat a rename on a replication target" in the manual.
+func TestRepeatingARenameLosesNothingWithTwoWayDeletions(t *testing.T) {
+	for _, overwrite := range []string{"older", "always"} {
+		inPair(t, 0, func(source, target *mirrorRig) {
+			sites := []*mirrorRig{source, target}
+			for _, site := range sites {
+				site.wantOutput(pushMirror + " --delete --overwrite " + overwrite)
+			}
+			want := map[string]remotetest.Image{"v1": source.push("team/app:v1", "1")}
+			source.push("team/app:latest", "1")
+			waitForMirrors()
+			source.rename("team/app", "team/new", waitForMirrors)
+			want["latest"] = source.push("team/new:latest", "2")
+			want["v3"] = target.push("team/new:v3", "3")
+			want["v4"] = target.push("team/app:v4", "4")
+
+			source.runMirror()
+			target.wantFailure("run team/dr") // the source denies copies to the old name
+			for _, site := range sites {
+				site.wantOutput("pause team/dr")
+			}
+			target.rename("team/new", "team/new-copy", waitForMirrors)
+			target.do(`remove_alias {name: "team/new"}`)
+			target.rename("team/app", "team/new", waitForMirrors)
+			source.runMirror()
+			target.runMirror()
+			target.do(`delete_repository {repository: "team/new-copy" limit: 100}`)
+			waitForMirrors()
+			for _, site := range sites {
+				site.wantOutput("verify team/dr")
+				for tag, im := range want {
+					site.wantEqual(site.tag("team/new", tag), im.Digest)
+				}
+			}
+		})
+	}
+}

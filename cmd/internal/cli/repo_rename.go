@@ -25,7 +25,7 @@ const renamePollInterval, renameOutageTimeout = 250 * time.Millisecond, time.Min
 
 func newRepoRename(a *app) *cobra.Command {
 	var consent verb.Consent
-	var cancel, merge bool
+	var cancel bool
 	cmd := &cobra.Command{
 		Use: "rename OLD [NEW]", Short: "Rename a repository, or move it to another project",
 		Long: "Rename a repository with its tags, signatures, scan results, pins and trash. You need the admin role on both names.\n" +
@@ -39,7 +39,7 @@ func newRepoRename(a *app) *cobra.Command {
 			case cancel == (len(args) == 2), cancel && consent.Dry:
 				return usageErrorf(cmd, "expected OLD and NEW, or only OLD and --cancel")
 			case !cancel:
-				return a.renameRepository(cmd, consent, args[0], args[1], merge)
+				return a.renameRepository(cmd, consent, args[0], args[1])
 			}
 			res, err := call(cmd.Context(), a, renameService, renameClient.CancelRename, &adminv1.CancelRenameRequest{Repository: args[0]})
 			if err != nil {
@@ -50,13 +50,12 @@ func newRepoRename(a *app) *cobra.Command {
 	}
 	consent.Flags(cmd)
 	cmd.Flags().BoolVar(&cancel, "cancel", false, "cancel the rename of OLD, unless the new name is already in use")
-	cmd.Flags().BoolVar(&merge, "merge", false, "if NEW exists, as on a replication target, keep its tags and add the content of OLD")
 	return cmd
 }
 
-func (a *app) renameRepository(cmd *cobra.Command, consent verb.Consent, from, to string, merge bool) error {
+func (a *app) renameRepository(cmd *cobra.Command, consent verb.Consent, from, to string) error {
 	send := func(dryRun bool) (*adminv1.RenameRepositoryResponse, error) {
-		req := &adminv1.RenameRepositoryRequest{Repository: from, NewName: to, DryRun: dryRun, Merge: merge}
+		req := &adminv1.RenameRepositoryRequest{Repository: from, NewName: to, DryRun: dryRun}
 		return call(cmd.Context(), a, renameService.withTimeout(bulkTimeout), renameClient.RenameRepository, req)
 	}
 	res, err := send(true)

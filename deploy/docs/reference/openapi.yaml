@@ -9411,9 +9411,6 @@ components:
         dryRun:
           type: boolean
           description: If true, the response has a preview, and nothing is changed.
-        merge:
-          type: boolean
-          description: Allows an existing repository with the new name. It keeps its tags, and gets the content that it lacks. Needs command version 12.
         newName:
           type: string
         repository:

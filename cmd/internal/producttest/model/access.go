@@ -241,7 +241,12 @@ func createProject(s *Site, p *Prediction, op Op) {
 	if s.authorizeCall(p, op.User, "administer", "**") && s.Projects[op.Project] {
 		p.Refuse(Absent, Refused)
 	}
-	p.Commit = func(Result) { s.setMember(op.Project, s.subject(op.User), "admin") }
+	p.Commit = func(Result) {
+		if !s.projectInUse(op.Project) {
+			s.forgetEndedAliases(op.Project)
+		}
+		s.setMember(op.Project, s.subject(op.User), "admin")
+	}
 }
 
 func deleteProject(s *Site, p *Prediction, op Op) {
@@ -257,6 +262,7 @@ func deleteProject(s *Site, p *Prediction, op Op) {
 		}
 	}
 	p.Commit = func(Result) {
+		defer s.followProtections(op.User, maps.Clone(s.Protections))
 		delete(s.Projects, op.Project)
 		maps.DeleteFunc(s.Rules, func(_ string, r Rule) bool { return projectOf(r.Repos) == op.Project })
 		for _, f := range s.world.features {

@@ -111,7 +111,7 @@ func (s *Site) repo(name string) *Repo {
 	if r := s.Repos[name]; r != nil {
 		return r
 	}
-	return &Repo{Tags: map[string]Tag{}, Manifests: map[string]bool{}, Pins: map[string]Pin{}}
+	return &Repo{Tags: map[string]Tag{}, Manifests: map[string]bool{}, Pins: map[string]Pin{}, Origin: name + " " + s.world.Now.String()}
 }
 
 func (s *Site) reposOf(project string) []string {

@@ -71,9 +71,13 @@ func setProtection(s *Site, p *Prediction, op Op) {
 		if !exists && op.Project != "" {
 			p.Refuse(Absent, NotFound)
 		}
-		p.Commit = func(Result) { delete(s.Protections, key) }
+		p.Commit = func(Result) {
+			defer s.followProtections(op.User, maps.Clone(s.Protections))
+			delete(s.Protections, key)
+		}
 	} else {
 		p.Commit = func(Result) {
+			defer s.followProtections(op.User, maps.Clone(s.Protections))
 			next.Owner = s.scope(op.User, op.Repo)
 			s.Protections[key] = next
 			if op.Project != "" {

@@ -48,7 +48,6 @@ func renamesFeature() Feature {
 			return len(s.leftovers[s.Aliases[op.Repo]]) > 0
 		},
 		Intercept:     interceptForAlias,
-		Settle:        releaseProtections,
 		DeleteProject: forgetFormerNames,
 		CheckWrite: func(s *Site, p *Prediction, w Write) {
 			s.checkNotAlias(p, w.Repo)
@@ -271,7 +270,7 @@ func (s *Site) move(from, to string) {
 	s.moveProtections(from, to)
 	s.bringProtections(from, to)
 	s.copyRevocations(maps.Clone(s.Revocations), from, to)
-	r.Renames = append(r.Renames, Renamed{from, s.world.Now})
+	s.LastNames[r.Origin] = to
 	s.Repos[to] = r
 	delete(s.Repos, from)
 	for _, alias := range append(s.aliasesOf(from), from) {
@@ -307,10 +306,11 @@ func (s *Site) moveProtections(from, to string) {
 		}
 		for _, former := range without(Repos, []string{to}) {
 			key, image := inheritedKey(to, tag, former), s.Inherited[inheritedKey(from, tag, former)]
+			protected := s.immutableAs("", from, former, tag)
 			if former == from {
-				image = s.Tombstones[from+":"+tag]
+				image, protected = s.Tombstones[from+":"+tag], s.immutable("", from, tag)
 			}
-			if s.Inherited[key] == "" && s.immutable("", former, tag) {
+			if s.Inherited[key] == "" && protected {
 				s.Inherited[key] = image
 			}
 		}

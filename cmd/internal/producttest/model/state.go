@@ -24,7 +24,8 @@ type Content struct {
 	Aliases     map[string]string // the current name of each old name
 	Inherited   map[string]string // by inheritedKey: the image of a tag that is immutable under a former name
 	// Brought has the protections that each name has got from renames, by "NAME FORMER RULE TIME". Repos is the former name.
-	Brought map[string]Protection
+	Brought   map[string]Protection
+	LastNames map[string]string // by Repo.Origin: the name that the last rename gave
 }
 
 func newContent() Content {
@@ -33,7 +34,7 @@ func newContent() Content {
 		Repos: map[string]*Repo{}, Deleted: map[string][]*Repo{}, Freezes: map[string]Freeze{},
 		Quotas: map[string]Quota{}, Retention: map[string]RetentionRule{},
 		Caches: map[string]*Cache{}, Mirrors: map[string]*Mirror{}, Scanned: map[string]bool{}, ScanMayFail: map[string]bool{},
-		Aliases: map[string]string{}, Inherited: map[string]string{}, Brought: map[string]Protection{},
+		Aliases: map[string]string{}, Inherited: map[string]string{}, Brought: map[string]Protection{}, LastNames: map[string]string{},
 	}
 }
 
@@ -54,7 +55,7 @@ type Repo struct {
 	Rules        map[string]Rule
 	Aliases      []string // the aliases that ended with it
 
-	Renames []Renamed // oldest first
+	Origin string // the name and time of its creation, which identify it across renames
 }
 
 // Tag is the current value of a tag.

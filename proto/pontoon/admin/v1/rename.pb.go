@@ -27,9 +27,7 @@ type RenameRepositoryRequest struct {
 	Repository string                 `protobuf:"bytes,1,opt,name=repository,proto3" json:"repository,omitempty"`
 	NewName    string                 `protobuf:"bytes,2,opt,name=new_name,json=newName,proto3" json:"new_name,omitempty"`
 	// If true, the response has a preview, and nothing is changed.
-	DryRun bool `protobuf:"varint,3,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
-	// Allows an existing repository with the new name. It keeps its tags, and gets the content that it lacks. Needs command version 12.
-	Merge         bool `protobuf:"varint,4,opt,name=merge,proto3" json:"merge,omitempty"`
+	DryRun        bool `protobuf:"varint,3,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -81,13 +79,6 @@ func (x *RenameRepositoryRequest) GetNewName() string {
 func (x *RenameRepositoryRequest) GetDryRun() bool {
 	if x != nil {
 		return x.DryRun
-	}
-	return false
-}
-
-func (x *RenameRepositoryRequest) GetMerge() bool {
-	if x != nil {
-		return x.Merge
 	}
 	return false
 }
@@ -960,14 +951,13 @@ var File_pontoon_admin_v1_rename_proto protoreflect.FileDescriptor
 
 const file_pontoon_admin_v1_rename_proto_rawDesc = "" +
 	"\n" +
-	"\x1dpontoon/admin/v1/rename.proto\x12\x10pontoon.admin.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1epontoon/admin/v1/verdict.proto\"\x83\x01\n" +
+	"\x1dpontoon/admin/v1/rename.proto\x12\x10pontoon.admin.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1epontoon/admin/v1/verdict.proto\"m\n" +
 	"\x17RenameRepositoryRequest\x12\x1e\n" +
 	"\n" +
 	"repository\x18\x01 \x01(\tR\n" +
 	"repository\x12\x19\n" +
 	"\bnew_name\x18\x02 \x01(\tR\anewName\x12\x17\n" +
-	"\adry_run\x18\x03 \x01(\bR\x06dryRun\x12\x14\n" +
-	"\x05merge\x18\x04 \x01(\bR\x05merge\"e\n" +
+	"\adry_run\x18\x03 \x01(\bR\x06dryRun\"e\n" +
 	"\x18RenameRepositoryResponse\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x129\n" +
 	"\apreview\x18\x02 \x01(\v2\x1f.pontoon.admin.v1.RenamePreviewR\apreview\"\xcd\x02\n" +

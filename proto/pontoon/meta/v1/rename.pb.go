@@ -87,9 +87,7 @@ type StartRename struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	From  string                 `protobuf:"bytes,1,opt,name=from,proto3" json:"from,omitempty"`
 	// The new name.
-	Repository string `protobuf:"bytes,2,opt,name=repository,proto3" json:"repository,omitempty"`
-	// Allows an existing repository with the new name, which gets the content that it lacks. Since version 12.
-	Merge         bool `protobuf:"varint,3,opt,name=merge,proto3" json:"merge,omitempty"`
+	Repository    string `protobuf:"bytes,2,opt,name=repository,proto3" json:"repository,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -136,13 +134,6 @@ func (x *StartRename) GetRepository() string {
 		return x.Repository
 	}
 	return ""
-}
-
-func (x *StartRename) GetMerge() bool {
-	if x != nil {
-		return x.Merge
-	}
-	return false
 }
 
 // ContinueRename applies the next step of a rename. The result has more if another step can follow at once.
@@ -337,9 +328,7 @@ type Rename struct {
 	// The key at which the next step starts.
 	Next []byte `protobuf:"bytes,11,opt,name=next,proto3" json:"next,omitempty"`
 	// The patterns that the user administered at the start.
-	Authority []string `protobuf:"bytes,12,rep,name=authority,proto3" json:"authority,omitempty"`
-	// The new name existed at the start. It is never hidden, and undoing deletes nothing. Since version 12.
-	Merge         bool `protobuf:"varint,13,opt,name=merge,proto3" json:"merge,omitempty"`
+	Authority     []string `protobuf:"bytes,12,rep,name=authority,proto3" json:"authority,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -456,13 +445,6 @@ func (x *Rename) GetAuthority() []string {
 		return x.Authority
 	}
 	return nil
-}
-
-func (x *Rename) GetMerge() bool {
-	if x != nil {
-		return x.Merge
-	}
-	return false
 }
 
 // Alias is a former name of a repository.
@@ -664,13 +646,12 @@ var File_pontoon_meta_v1_rename_proto protoreflect.FileDescriptor
 
 const file_pontoon_meta_v1_rename_proto_rawDesc = "" +
 	"\n" +
-	"\x1cpontoon/meta/v1/rename.proto\x12\x0fpontoon.meta.v1\x1a\x1cpontoon/meta/v1/access.proto\x1a\x1bpontoon/meta/v1/state.proto\"W\n" +
+	"\x1cpontoon/meta/v1/rename.proto\x12\x0fpontoon.meta.v1\x1a\x1cpontoon/meta/v1/access.proto\x1a\x1bpontoon/meta/v1/state.proto\"A\n" +
 	"\vStartRename\x12\x12\n" +
 	"\x04from\x18\x01 \x01(\tR\x04from\x12\x1e\n" +
 	"\n" +
 	"repository\x18\x02 \x01(\tR\n" +
-	"repository\x12\x14\n" +
-	"\x05merge\x18\x03 \x01(\bR\x05merge\"Z\n" +
+	"repository\"Z\n" +
 	"\x0eContinueRename\x12\x12\n" +
 	"\x04from\x18\x01 \x01(\tR\x04from\x12\x1e\n" +
 	"\n" +
@@ -682,7 +663,7 @@ const file_pontoon_meta_v1_rename_proto_rawDesc = "" +
 	"\astarted\x18\x02 \x01(\x04R\astarted\x12\x18\n" +
 	"\afailure\x18\x03 \x01(\tR\afailure\"!\n" +
 	"\vRemoveAlias\x12\x12\n" +
-	"\x04name\x18\x01 \x01(\tR\x04name\"\x8b\x03\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\"\xf5\x02\n" +
 	"\x06Rename\x12\x12\n" +
 	"\x04from\x18\x01 \x01(\tR\x04from\x12\x0e\n" +
 	"\x02to\x18\x02 \x01(\tR\x02to\x122\n" +
@@ -697,8 +678,7 @@ const file_pontoon_meta_v1_rename_proto_rawDesc = "" +
 	"\x05until\x18\n" +
 	" \x01(\x03R\x05until\x12\x12\n" +
 	"\x04next\x18\v \x01(\fR\x04next\x12\x1c\n" +
-	"\tauthority\x18\f \x03(\tR\tauthority\x12\x14\n" +
-	"\x05merge\x18\r \x01(\bR\x05merge\"\x98\x01\n" +
+	"\tauthority\x18\f \x03(\tR\tauthority\"\x98\x01\n" +
 	"\x05Alias\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06target\x18\x02 \x01(\tR\x06target\x120\n" +
