@@ -246,7 +246,8 @@ func (t *txn) tidy(c *metav1.Tidy) (*metav1.Result, error) {
 			if key == nil || t.hasPendingCleanup() {
 				break
 			}
-			t.trash().evict(t.formerValue(key[len(prefix)+8:]))
+			position := bytes.TrimPrefix(key[len(prefix):], evictFirstPrefix)
+			t.trash().evict(t.formerValue(position[8:]))
 			t.runCleanup()
 		}
 		return countResult(int64(t.work), t.work >= cleanupStep), nil

@@ -1,10 +1,8 @@
 package meta
 
 import (
-	"slices"
 	"strings"
 
-	"github.com/pontoon-registry/pontoon/meta/policy"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
@@ -139,7 +137,7 @@ func (t *txn) deleteUntagged(c *metav1.DeleteUntagged) (*metav1.Result, error) {
 	if !run.GetRunning().GetUntagged() {
 		return nil, conflict(metav1.Noun_NOUN_CYCLE, "cycle %d: leaves untagged manifests alone", c.GetCycle())
 	}
-	windows := t.formerWindows(repository)
+	former, _ := t.formerTags(t.life(repository)) // an omitted manifest gets the longest window
 	var n, work int64
 	defer func() { cycle.countInCycle(run, &metav1.CycleCount{UntaggedManifests: n}) }()
 	for i, d := range digests {
@@ -150,7 +148,7 @@ func (t *txn) deleteUntagged(c *metav1.DeleteUntagged) (*metav1.Result, error) {
 		if _, deletable := t.collectible(repository, d, row, t.clock, t.system); !deletable {
 			continue
 		}
-		t.trash().claimCollected(repository, d, row, windows)
+		t.trash().claimCollected(repository, d, row, former[d])
 		t.dropManifest(repository, d, row, true)
 		t.event(&metav1.Event{Action: metav1.Action_ACTION_DELETE_MANIFEST, Repository: repository, Before: d.Bytes()})
 		if Window(t.system, repository, "") > 0 {
@@ -165,36 +163,40 @@ func (t *txn) deleteUntagged(c *metav1.DeleteUntagged) (*metav1.Result, error) {
 	return countResult(n, false), nil
 }
 
-// formerWindows returns, by digest, the longest trash window of the tags that a manifest has had. It is empty if all tags of the
-// repository have the same window.
-func (t *txn) formerWindows(repository string) map[Digest]int64 {
-	selectsTags := func(w *metav1.Window) bool {
-		return w.GetTags() != "" && policy.Covers([]string{w.GetRepositories()}, repository)
+// collectedWindow returns the longest trash window of a manifest's former tags and collected indexes, or that of the repository if it
+// had none. A tag that was emptied from the trash has no window, unless the manifest was pushed again afterwards.
+func (t trash) collectedWindow(repository string, row *metav1.Manifest, former []Value) int64 {
+	if len(former) == 0 && row.IndexWindow == nil {
+		return Window(t.tx.system, repository, "")
 	}
-	if !slices.ContainsFunc(t.settings().GetTrash().GetWindows(), selectsTags) {
-		return nil
-	}
-	windows := map[Digest]int64{}
-	former, _ := t.formerTags(t.life(repository)) // an omitted manifest gets the longest window
-	for d, tags := range former {
-		for _, tag := range tags {
-			windows[d] = max(windows[d], Window(t.system, repository, tag))
+	keep := row.GetIndexWindow()
+	for _, v := range former {
+		if v.GetRelease() != metav1.Release_RELEASE_EMPTIED || v.GetEnded().GetIndex() < row.GetPushed().GetIndex() {
+			keep = max(keep, Window(t.tx.system, repository, v.Tag))
 		}
 	}
-	return windows
+	return keep
 }
 
 // claimCollected adds the history entry that keeps a collected image in the trash. holdIfClaimed adds that of a referrer.
-func (t trash) claimCollected(repository string, d Digest, row *metav1.Manifest, windows map[Digest]int64) {
+func (t trash) claimCollected(repository string, d Digest, row *metav1.Manifest, former []Value) {
 	if t.tx.system.GetVersion() < versionOfScaling || len(row.GetSubject()) > 0 {
 		return
 	}
-	keep, hadTags := windows[d]
-	if !hadTags {
-		keep = Window(t.tx.system, repository, "")
+	l, keep := t.tx.life(repository), t.collectedWindow(repository, row, former)
+	for _, child := range row.GetChildren() { // they are collected a grace period later, when the index may have left the trash
+		if platform := t.tx.manifest(repository, Digest(child)); platform != nil {
+			platform.IndexWindow = new(max(keep, platform.GetIndexWindow()))
+			t.tx.put(inRepository(nil, rangeManifest, repository, Digest(child)), platform)
+		}
+	}
+	pulledAlone := t.tx.usedWithin(repository, d, t.tx.clock, t.tx.clock-row.GetConfirmed())
+	if len(former) == 0 && !pulledAlone && len(t.tx.heldParents(l, d)) > 0 {
+		return // it is restored and erased with its index
 	}
 	value := t.tx.valueOf(repository, &metav1.Tag{Digest: d.Bytes(), Pushed: row.GetPushed()})
-	t.addEntryFor(t.tx.life(repository), "", value, metav1.Ending_ENDING_COLLECTED, keep)
+	value.EvictFirst = !t.tx.hasPrefix(l.key(rangeClaim, d))
+	t.addEntryFor(l, "", value, metav1.Ending_ENDING_COLLECTED, keep)
 }
 
 // UntaggedCursor is the position of a search for untagged manifests. The zero value starts at the beginning.

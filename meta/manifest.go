@@ -188,6 +188,10 @@ func (t *txn) writeManifest(
 			row.SignatureHashes = old.GetSignatureHashes()
 		}
 	}
+	if t.restoring && t.system.GetVersion() >= versionOfScaling { // the pusher may delete more than others (checkFormerTags)
+		held := t.held(cmp.Or(t.restoredFrom, t.life(repository)), m.digest)
+		row.Pushed.Actor = held.GetManifest().GetPushed().GetActor()
+	}
 	if old == nil {
 		t.retainBody(m.digest, c)
 		t.recordSighting(repository, m.digest)
@@ -321,7 +325,7 @@ func (t *txn) deleteManifest(c *metav1.DeleteManifest) (*metav1.Result, error) {
 		return nil, err
 	}
 	if c.GetWhole() {
-		if err := t.guard(repository).checkFormerTags(t.exclusivePlatforms(repository, d)...); err != nil {
+		if err := t.guard(repository).DropPlatforms(d); err != nil {
 			return nil, err
 		}
 	}

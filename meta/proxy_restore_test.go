@@ -1,6 +1,7 @@
 package meta
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 )
@@ -29,4 +30,19 @@ func TestDeletionsInACacheCanBeUndone(t *testing.T) {
 	expect("restore repo=hub/a tag=v1", "denied")
 	s.must("follow repo=hub/a tag=v1 before=@b fetched")
 	expect("restore repo=hub/a tag=v1", "denied")
+}
+
+func TestARestoreFromADeletedCacheKeepsAWithdrawal(t *testing.T) {
+	for _, end := range []string{"tidy", "delete-repo repo=hub/a limit=10\nput repo=hub/a digest=@b tags=v2 fetched"} {
+		s := newStoryRunner(t)
+		s.must("init version=12\nterm n=1 keep=100h\nremote name=hub\n" + `set_proxy {proxy {repositories: "hub/**" remote: "hub" allow: "**"}}`)
+		s.must("put repo=hub/a digest=@a tags=v1 fetched")
+		v := s.state.View()
+		restore := fmt.Sprintf("restore repo=hub/a tag=v1 life=%d", v.life("hub/a").Created)
+		v.Close()
+		s.must("delete-repo repo=hub/a limit=10\nput repo=hub/a digest=@a tags=v1 fetched\nfollow repo=hub/a tag=v1 before=@a fetched\n" + end)
+		if got := s.runEntry([]string{restore}); !strings.Contains(got, "denied") {
+			t.Errorf("after %q: got %q, expected a denial", end, got)
+		}
+	}
 }

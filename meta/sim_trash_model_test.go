@@ -383,8 +383,8 @@ func (w *trashSim) droppedManifests(c *metav1.Command, was, is repoState) {
 			return v.inLife == p.inLife && SubjectOfTag(v.tag) != ""
 		}): // a former signature stays in the trash for as long as this deletion can be undone
 		case p.collected && artifactOf(name).subject == "" && w.trashesCollected():
-			keep := w.formerWindow(p.inLife)
-			p.until, p.released = w.now+keep, keep == 0
+			keep, exact := w.formerWindow(p.inLife)
+			p.until, p.released, p.uncertain = w.now+keep, keep == 0, !exact
 		case artifactOf(name).subject == "" && (c.GetDeleteManifest() == nil || tagged(was) || !aimed):
 			continue
 		}
@@ -399,7 +399,14 @@ func (w *trashSim) trashesCollected() bool {
 }
 
 // formerWindow returns the longest window of the tags in a manifest's history, or that of the repository if there are none.
-func (w *trashSim) formerWindow(m inLife) int64 {
+// It is only an upper limit for the platform of a deleted index, and if a tag was emptied from the trash.
+func (w *trashSim) formerWindow(m inLife) (keep int64, exact bool) {
+	for index := range w.had {
+		if index.Life == m.Life && slices.Contains(artifactOf(index.name).children, m.name) {
+			return windowOf(m.Repository, ""), false
+		}
+	}
+	exact = true
 	v := w.state.View()
 	defer v.Close()
 	var windows []int64
@@ -407,12 +414,13 @@ func (w *trashSim) formerWindow(m inLife) int64 {
 	for _, value := range history {
 		if value.Tag != "" && Digest(value.GetDigest()) == digestOfName(m.name) {
 			windows = append(windows, windowOf(m.Repository, value.Tag))
+			exact = exact && value.GetRelease() != metav1.Release_RELEASE_EMPTIED
 		}
 	}
 	if len(windows) == 0 {
-		return windowOf(m.Repository, "")
+		return windowOf(m.Repository, ""), true
 	}
-	return slices.Max(windows)
+	return slices.Max(windows), exact
 }
 
 func (w *trashSim) newEndedValue(c *metav1.Command, was repoState, tag, name string) endedValue {

@@ -12,13 +12,21 @@ import (
 // again when that changes.
 //
 // The images that garbage collection deleted are queued too, and their signatures and SBOMs behind them. No user deleted
-// them, so they must not fill the trash until pushes are rejected.
+// them, so they must not fill the trash until pushes are rejected. Those that no tag claims are evicted first, so that build
+// output does not displace the images for a rollback.
 
 // maxClaimsChecked limits the claims that evictable reads, because a tag may alternate between two images all day.
 const maxClaimsChecked = 32
 
+// evictFirstPrefix sorts before every log index.
+var evictFirstPrefix = make([]byte, 8)
+
 func movedKey(l Life, key []byte, v *metav1.FormerValue) []byte {
-	return append(binary.BigEndian.AppendUint64(nameKey(nil, rangeMoved, ProjectOf(l.Repository)), v.GetEnded().GetIndex()), key...)
+	queue := nameKey(nil, rangeMoved, ProjectOf(l.Repository))
+	if v.GetEvictFirst() {
+		queue = append(queue, evictFirstPrefix...)
+	}
+	return append(binary.BigEndian.AppendUint64(queue, v.GetEnded().GetIndex()), key...)
 }
 
 func endedByMove(v *metav1.FormerValue) bool { return v.GetEnding() == metav1.Ending_ENDING_MOVED }

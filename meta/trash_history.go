@@ -22,7 +22,7 @@ const (
 	rangeAttached        byte = 0x44 // name life, digest subject, digest -> nothing: the trashed referrers of a subject
 	rangeLife            byte = 0x45 // name life -> FormerLife
 	rangeDue             byte = 0x46 // u64 deadline, key -> nothing: a cleanup task
-	rangeMoved           byte = 0x47 // name project, u64 index, key -> nothing: history entries to evict, oldest first
+	rangeMoved           byte = 0x47 // name project, u64 0 if evict_first, u64 index, key -> nothing: the eviction queue
 	rangePendingDeletion byte = 0x4f // name repository, digest -> Cause: a manifest whose deletion is postponed
 )
 
@@ -222,12 +222,12 @@ func (r *rows) lastValues(l Life, tag string) (values []Value) {
 	return values
 }
 
-// formerTags returns the tags that each manifest has had. It reads at most maxWalk entries, and reports whether those were all.
-func (r *rows) formerTags(l Life) (tags map[Digest][]string, complete bool) {
-	tags, read := map[Digest][]string{}, 0
+// formerTags returns the former values of tags by digest. It reads at most maxWalk entries, and reports whether those were all.
+func (r *rows) formerTags(l Life) (tags map[Digest][]Value, complete bool) {
+	tags, read := map[Digest][]Value{}, 0
 	r.scan(l.key(rangeHistory, ""), nil, func(k, value []byte) bool {
 		if v := valueAt(k); v.Tag != "" && r.decode(k, value, v.FormerValue) {
-			tags[Digest(v.GetDigest())] = append(tags[Digest(v.GetDigest())], v.Tag)
+			tags[Digest(v.GetDigest())] = append(tags[Digest(v.GetDigest())], v)
 		}
 		read++
 		return read < maxWalk

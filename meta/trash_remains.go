@@ -48,6 +48,11 @@ func (m Remnants) Describe(image Digest) (messages []string, err error) {
 	return messages, r.err
 }
 
+// InUse reports whether a manifest has a tag, or is in an index of the repository.
+func (v *View) InUse(repository string, d Digest) bool {
+	return len(v.tagsOf(repository, d, 1)) > 0 || len(v.parents(repository, d, 1)) > 0
+}
+
 func (m Remnants) lives() []Life {
 	return append([]Life{m.Guard.access.r.life(m.Guard.repository)}, m.Deleted...)
 }
@@ -63,8 +68,11 @@ func (m Remnants) commands(d Digest, seen map[Digest]bool) (commands []string) {
 	var own []string
 	if r.manifest(repository, d) != nil {
 		parents = r.parents(repository, d, maxWalk)
-		if len(parents) == 0 || len(r.tagsOf(repository, d, 1)) > 0 { // otherwise it is deleted with its last index
-			own = append(own, fmt.Sprintf("`pontoon manifest delete %s@%s --permanent`", repository, d))
+		command := fmt.Sprintf("`pontoon manifest delete %s@%s --permanent`", repository, d)
+		if tags := r.tagsOf(repository, d, maxWalk); len(tags) > 0 {
+			own = append(own, command+" (which deletes the tags "+strings.Join(tags, ", ")+")")
+		} else if len(parents) == 0 { // otherwise it is deleted with its last index
+			own = append(own, command)
 		}
 	}
 	for _, l := range m.lives() {

@@ -93,12 +93,19 @@ func (r *rows) isLastCached(l Life, tag string, d Digest) bool {
 	if row := r.tag(l.Repository, tag); row != nil {
 		return Digest(row.GetDigest()) == d
 	}
-	prefix := addName(l.key(rangeHistory, ""), tag)
-	key := r.first(prefix, prefixEnd(prefix))
-	if key == nil {
-		return false
+	lives := []Life{r.life(l.Repository)}
+	r.scan(livesPrefix(l.Repository), nil, func(k, _ []byte) bool {
+		deleted, _ := cutLife(k[1:])
+		lives = append(lives, deleted)
+		return true
+	})
+	var last Value
+	for _, life := range lives {
+		prefix := addName(life.key(rangeHistory, ""), tag)
+		if key := r.first(prefix, prefixEnd(prefix)); key != nil && r.formerValue(key).GetEnded().GetIndex() > last.GetEnded().GetIndex() {
+			last = r.formerValue(key)
+		}
 	}
-	last := r.formerValue(key)
 	return Digest(last.GetDigest()) == d && last.GetEnded().GetActor() != Fetcher().GetName()
 }
 

@@ -157,7 +157,8 @@ func (a *accessService) preview(v callerView, c *metav1.ApplyPolicy, warn bool) 
 	if a.noRules != nil && !after.OnlyInitial() && (adds || before.OnlyInitial()) {
 		return nil, meta.Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_POLICY, "%v", a.noRules)
 	}
-	if err := cmp.Or(a.logins().checkTrusts(before, next), v.checkSelfServiceGrowth(next)); err != nil {
+	err = cmp.Or(a.logins().checkTrusts(before, next), v.checkSelfServiceGrowth(next), asInvalid(v.rights.CheckShare(next)))
+	if err != nil {
 		return nil, err
 	}
 	if !warn {

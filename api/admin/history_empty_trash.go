@@ -104,6 +104,9 @@ type emptying struct {
 	// frozen is the error of the first repository in frozenNames, and err the first error of a read.
 	frozen, err           error
 	frozenNames, remnants []string
+	// inUse describes the images that a tag or index keeps. Unless the call selects a tag or digest, unlisted only counts their values.
+	inUse    []string
+	unlisted int
 }
 
 // add reports whether the call removes a value.
@@ -124,18 +127,29 @@ func (e *emptying) add(v callerView, value meta.Value) bool {
 		}
 		return false
 	}
-	if len(e.remnants) <= maxRemnants {
-		found, err := v.remnants(value.Repository, meta.Digest(value.GetDigest()), selects)
-		e.remnants, e.err = distinct(append(e.remnants, found...)), cmp.Or(e.err, err)
+	image, lines := meta.Digest(value.GetDigest()), &e.remnants
+	if v.InUse(value.Repository, image) {
+		if e.tag == "" && e.digest == "" {
+			e.unlisted++
+			return true
+		}
+		lines = &e.inUse
+	}
+	if len(*lines) <= maxRemnants {
+		found, err := v.remnants(value.Repository, image, selects)
+		*lines, e.err = distinct(append(*lines, found...)), cmp.Or(e.err, err)
 	}
 	return true
 }
 
 // describeRemains returns a line for the frozen repositories, and one for each image that is not erased.
 func (e *emptying) describeRemains() string {
-	lines := e.remnants
+	lines := slices.Concat(e.remnants, e.inUse)
 	if len(lines) > maxRemnants {
 		lines = append(lines[:maxRemnants], "more images are not erased, and are not listed")
+	}
+	if e.unlisted > 0 {
+		lines = append(lines, fmt.Sprintf("images that a tag or index still uses are not erased (%d of the values)", e.unlisted))
 	}
 	if len(e.frozenNames) > maxNamesInMessage {
 		e.frozenNames[maxNamesInMessage] = "and more"

@@ -5,8 +5,10 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/policy"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
@@ -111,9 +113,96 @@ func TestTagLimitsApplyToUntaggedImages(t *testing.T) {
 			f.want("robot", "RemoveManifest", imageOf(d)+"}", "permission_denied")
 		}
 		wrapper := f.put(t, app, "wrapper", []meta.Digest{prod}, "", "dev-3")
+		f.want("robot", "RemoveManifest", imageOf(wrapper)+",'whole':true,'preview':true}", "permission_denied")
 		f.want("robot", "RemoveManifest", imageOf(wrapper)+",'whole':true}", "permission_denied")
 		for _, d := range []meta.Digest{dev, devPlatform} {
 			f.want("robot", "RemoveManifest", imageOf(d)+"}", "heldUntil")
 		}
 	}
+}
+
+func TestEmptyingListsImagesInUseLast(t *testing.T) {
+	f := newTrashFixture(t)
+	leak := f.push("a")
+	for i := range maxRemnants + 2 {
+		f.put(t, app, fmt.Sprint(i), nil, "", "a", fmt.Sprint("build-", i), fmt.Sprint("v", i))
+	}
+	f.want("lead", "EmptyTrash", wholeApp+",'preview':true}", leak.String(), "51 of the values", "!build-")
+	f.want("lead", "EmptyTrash", tagA+",'preview':true}", leak.String(), "deletes the tags build-50, v50")
+}
+
+func TestCollectedPlatformsFollowTheirIndex(t *testing.T) {
+	for _, keep := range []time.Duration{0, 12 * time.Hour, 60 * time.Hour} {
+		f := newTrashFixture(t)
+		f.setTrash(&metav1.Trash{Keep: 1e15, Windows: []*metav1.Window{{Repositories: app, Tags: "a", Keep: int64(keep)}}})
+		platform := f.put(t, app, "amd64", nil, "")
+		index := f.put(t, app, "index", []meta.Digest{platform}, "", "a")
+		f.push("a")
+		f.collect(index, platform)
+		f.wantState("a 1")
+		f.advanceDays(1)
+		f.want("lead", "ListTrash", "", "!sha256")
+	}
+}
+
+func TestAnEmptiedImageDoesNotReturnToTheTrash(t *testing.T) {
+	f := newTrashFixture(t)
+	platform := f.put(t, app, "amd64", nil, "")
+	leak := f.put(t, app, "index", []meta.Digest{platform}, "", "a")
+	f.push("a")
+	f.want("lead", "EmptyTrash", tagA+"}")
+	f.remove(f.push("b"), ",'forEver':true")
+	pushedAgain := f.put(t, app, "b", nil, "")
+	f.collect(leak, platform, pushedAgain)
+	f.want("lead", "ListTrash", "", "!"+leak.String(), "!"+platform.String(), pushedAgain.String())
+}
+
+// putAsRobot is like put, with the robot as the pusher.
+func (f trashFixture) putAsRobot(salt, tag string, children ...[]byte) meta.Digest {
+	body := fmt.Appendf(nil, `{"schemaVersion":2,"annotations":{"salt":%q}}`, salt)
+	d, err := meta.ParseDigest(digestOf(body))
+	f.must(err)
+	f.mustPropose(&metav1.Command{
+		Envelope: &metav1.Envelope{Actor: &metav1.Actor{Name: "robot:ci"}},
+		Kind: &metav1.Command_PutManifest{PutManifest: &metav1.PutManifest{
+			Repository: app, Digest: d.Bytes(), MediaType: "application/vnd.oci.image.index.v1+json", Body: body,
+			Size: int64(len(body)), Children: children, Tags: []string{tag},
+		}},
+	})
+	return d
+}
+
+func TestTaggingOrRestoringGivesNoRightToDelete(t *testing.T) {
+	for name, prepare := range map[string]func(trashFixture, meta.Digest) meta.Digest{
+		"tagged":  func(f trashFixture, _ meta.Digest) meta.Digest { return f.putAsRobot("deployed", "dev-1") },
+		"wrapped": func(f trashFixture, d meta.Digest) meta.Digest { return f.putAsRobot("wrapper", "dev-1", d.Bytes()) },
+		"attached": func(f trashFixture, _ meta.Digest) meta.Digest {
+			return f.putAsRobot("deployed", signatureOf(f.push("dev-1")))
+		},
+		"restored": func(f trashFixture, d meta.Digest) meta.Digest {
+			f.remove(d, "")
+			f.want("robot", "Restore", imageOf(d)+"}", "!refusal")
+			return d
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			f := newTrashFixture(t)
+			f.ids["robot"] = policy.Identity{Name: "robot:ci", Subject: "robot:ci", Method: "robot"}
+			d := prepare(f, f.put(t, app, "deployed", nil, ""))
+			f.want("robot", "RemoveManifest", imageOf(d)+",'whole':true}", "permission_denied")
+			f.want("robot", "RemoveManifest", imageOf(f.putAsRobot("own", "dev-2"))+"}", "heldUntil")
+		})
+	}
+}
+
+func TestTagLimitsFailClosedWithALongHistory(t *testing.T) {
+	f := newTrashFixture(t)
+	f.setTrash(&metav1.Trash{})
+	promoted := f.put(t, app, "promoted", nil, "", "dev-0", "prod")
+	f.push("prod")
+	for i := range 502 {
+		f.put(t, app, fmt.Sprint(i%2), nil, "", strings.Split(numbered(20, "dev-#"), ",")...)
+	}
+	f.want("robot", "RemoveManifest", imageOf(promoted)+"}", "permission_denied", "too long to check", "an admin, or a maintainer")
+	f.remove(promoted, "")
 }

@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"slices"
@@ -21,8 +22,10 @@ const maxPlanRounds = 40
 // conflictError marks a *meta.Error as a conflict.
 type conflictError struct {
 	error
-	// onlySecret means that only a robot's secret conflicts. Its other settings, which may end its access, are still applied.
-	onlySecret bool
+	// partial means that only a robot's secret or a group's new members conflict. The rest, which may end access, is still applied.
+	partial bool
+	// noRoom means that a limit is used up.
+	noRoom bool
 }
 
 func (e *conflictError) Unwrap() error { return e.error }
@@ -37,7 +40,7 @@ func conflictIf(byHand bool, err error) error {
 
 // secretConflict returns a conflict of a robot's secret.
 func secretConflict(name, message string) error {
-	return &conflictError{error: invalidField(metav1.Noun_NOUN_SECRET, name, "%s", message), onlySecret: true}
+	return &conflictError{error: invalidField(metav1.Noun_NOUN_SECRET, name, "%s", message), partial: true}
 }
 
 // isProjectSource reports whether a recorded source belongs to the admins of a project.
@@ -110,7 +113,7 @@ func (p *objectPlan) describeSkipped(conflicts []objectProblem) {
 // skips reports whether an object is left as it is because of a conflict.
 func (p *objectPlan) skips(ref objectRef) bool {
 	conflict := p.skipped[ref]
-	return conflict != nil && !conflict.onlySecret
+	return conflict != nil && !conflict.partial
 }
 
 // applies reports whether an object will have the settings of the request.
@@ -123,29 +126,34 @@ type projectKindKey struct {
 }
 
 // skippedInput returns one skipped object of the request for each project and kind that has any. It includes the skipped
-// deletions of retention rules and schedules, which continue to delete tags.
-func (p *objectPlan) skippedInput() map[projectKindKey]*objectChange {
-	out := map[projectKindKey]*objectChange{}
+// deletions of retention rules and schedules, which continue to delete tags. unfit has only those that lack room, without
+// new access rules, which restrict nothing.
+func (p *objectPlan) skippedInput() (out, unfit map[projectKindKey]*objectChange) {
+	out, unfit = map[projectKindKey]*objectChange{}, map[projectKindKey]*objectChange{}
 	for _, ref := range slices.SortedFunc(maps.Keys(p.skipped), objectRef.compare) {
 		if c := p.input[ref]; c != nil && p.skips(ref) {
 			out[projectKindKey{p.reader.scope(c.want).project, ref.kind}] = c
+			if stored := p.reader.get(ref); p.skipped[ref].noRoom && (stored != nil || c.want.GetAccessRule() == nil) {
+				unfit[projectKindKey{p.reader.scope(cmp.Or(stored, c.want)).project, ref.kind}] = c
+			}
 		} else if stored := p.reader.get(ref); stored != nil && slices.Contains(retentionKinds, ref.kind) {
 			out[projectKindKey{p.reader.scope(stored).project, ref.kind}] = &objectChange{objectRef: ref, stored: stored}
 		}
 	}
-	return out
+	return out, unfit
 }
 
 // skipDependents reports the changes that are unsafe without a skipped one.
 func skipDependents(_ context.Context, p *objectPlan) error {
-	skipped := p.skippedInput()
+	skipped, unfit := p.skippedInput()
 	if len(skipped) == 0 {
 		return nil
 	}
 	for _, c := range p.changes {
-		if needed := p.skippedDependency(c, skipped); needed != nil {
+		if needed := cmp.Or(p.skippedDependency(c, skipped), p.missingSafeguard(c, unfit)); needed != nil {
 			err := meta.Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_NAME, "depends on the skipped %s", needed.objectRef)
-			p.reject(c, &conflictError{error: err})
+			updatesGroup := c.stored != nil && c.want.GetGroup() != nil
+			p.reject(c, &conflictError{error: err, noRoom: p.skipped[needed.objectRef].noRoom, partial: updatesGroup})
 		}
 	}
 	return nil
@@ -160,22 +168,29 @@ func (p *objectPlan) skippedDependency(c *objectChange, skipped map[projectKindK
 	if safeguard := firstOverlapping(project, c.safeguardKinds(), skipped); safeguard != nil {
 		return safeguard
 	}
-	if c.want == nil && grantsAccess(c.stored) {
+	if c.want == nil && (grantsAccess(c.stored) || slices.Contains(p.expired, c.objectRef)) {
 		return nil
 	}
 	if c.want == nil { // the skipped object may be its replacement
 		return skipped[projectKindKey{project, c.kind}]
 	}
-	var usedBefore []objectRef
-	if c.stored != nil {
-		usedBefore = p.kinds[c.kind].uses(p.before.View, c.stored)
-	}
-	for _, ref := range p.kinds[c.kind].uses(p.before.View, c.want) {
-		if p.skips(ref) && ref.kind != metav1.ObjectKind_OBJECT_KIND_PROJECT && !slices.Contains(usedBefore, ref) {
+	for _, ref := range p.newlyUsed(c) {
+		if p.skips(ref) {
 			return p.input[ref]
 		}
 	}
 	return nil
+}
+
+// newlyUsed returns the objects other than projects to which a creation or update adds references.
+func (p *objectPlan) newlyUsed(c *objectChange) []objectRef {
+	var usedBefore []objectRef
+	if c.stored != nil {
+		usedBefore = p.kinds[c.kind].uses(p.before.View, c.stored)
+	}
+	return filter(p.kinds[c.kind].uses(p.before.View, c.want), func(ref objectRef) bool {
+		return ref.kind != metav1.ObjectKind_OBJECT_KIND_PROJECT && !slices.Contains(usedBefore, ref)
+	})
 }
 
 var (
@@ -215,12 +230,15 @@ func firstOverlapping(project string, kinds []metav1.ObjectKind, skipped map[pro
 // rejectStep reports that the draft has rejected the step of the changes.
 func (p *objectPlan) rejectStep(changes []*objectChange, err error) {
 	byHand := p.isCausedByState(changes[0], meta.KindOf(err))
+	if byHand {
+		err = &conflictError{error: err, noRoom: meta.KindOf(err) == metav1.Kind_KIND_TOO_LARGE}
+	}
 	if !byHand || !slices.Contains(retentionKinds, changes[0].kind) {
-		p.rejectOneOf(changes, conflictIf(byHand, err))
+		p.rejectOneOf(changes, err)
 		return
 	}
 	for _, c := range changes { // they are one policy
-		p.reject(c, &conflictError{error: err})
+		p.reject(c, err)
 	}
 }
 

@@ -15,6 +15,7 @@ func planDeletions(ctx context.Context, p *objectPlan) error {
 	for _, given := range p.req.GetDeletions() {
 		p.planDeletion(&objectChange{objectRef: objectRef{given.GetKind(), given.GetName()}, index: noIndex})
 	}
+	p.planExpiries()
 	requested := maps.Clone(p.deleted)
 	if p.req.GetPrune() {
 		if err := p.planPrune(); err != nil {
@@ -98,9 +99,6 @@ func (p *objectPlan) planDeletion(c *objectChange) {
 		return
 	}
 	c.stored = p.reader.get(c.objectRef)
-	if c.stored == nil && c.kind == metav1.ObjectKind_OBJECT_KIND_EXEMPTION {
-		c.stored = p.validExemption(c.name)
-	}
 	if c.stored == nil {
 		return
 	}

@@ -34,6 +34,26 @@ func exemptionObjects() objectFeature {
 	}
 }
 
+// hasExpired reports whether an object is an exemption that has ended by the node's clock, and the request accepts that.
+func (c *objectCall) hasExpired(o *adminv1.Object) bool {
+	until := o.GetExemption().GetUntil()
+	return c.req.GetSkipConflicts() && until != nil && until.AsTime().Before(time.Now()) && c.checkRef(refOf(o)) == nil
+}
+
+// planExpiries ends the exemptions of the request's source whose entries have expired, unless another entry renews them.
+func (p *objectPlan) planExpiries() {
+	for _, ref := range filter(p.expired, func(ref objectRef) bool { return p.input[ref] == nil }) {
+		project, _ := splitObjectName(ref.name)
+		scope, warning := projectScope(project), ref.name+": the exemption has expired"
+		if p.reader.get(ref).GetSource() == p.view.recordedSource(p.req.GetSource(), scope) {
+			p.planDeletion(&objectChange{objectRef: ref, index: noIndex})
+		} else if scope.visibleTo(p.view.rights) && p.validExemption(ref.name) != nil {
+			warning += ", but one with that name, which this source does not manage, stays in effect"
+		}
+		p.warn(warning)
+	}
+}
+
 // validExemption returns the unexpired exemption with a name, even if no source manages it, or nil.
 func (p *objectPlan) validExemption(name string) *adminv1.Object {
 	if e := p.before.NamedExemption(name); e.GetUntil() > time.Now().UnixNano() {

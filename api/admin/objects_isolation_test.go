@@ -27,17 +27,12 @@ func TestOneProjectDoesNotBlockAnother(t *testing.T) {
 		signer      = "{'name':'pay/k#','signer':{'key':{'pem':'x'}}}"
 	)
 	exemption, web := "{'name':'pay/e#','exemption':{"+exemptionTerms()+"}}", projectObject("web")
-	rule := func(project string) string {
-		who := numbered(100, "'user:#"+strings.Repeat("x", 100)+"'")
-		return "{'name':'" + project + "/r#','accessRule':{'who':[" + who + "],'role':'viewer','repositories':['" + project + "/**']}}"
-	}
 	another := func(object string) string { return strings.Replace(object, "#", "new", 1) }
 	for name, c := range map[string]struct{ before, method, byHand, after string }{
 		"frozen and changed": {description, "SetFreeze", freeze, strings.Replace(description, "old", "new", 1)},
 		"frozen and pruned":  {description, "SetFreeze", freeze, web},
 		"all signers":        {web, "ApplyObjects", objectsOf("", numbered(64, signer)), numbered(50, strings.Replace(signer, "k#", "n#", 1))},
 		"all exemptions":     {web, "ApplyObjects", objectsOf("", numbered(500, exemption)), another(exemption)},
-		"all access rules":   {web, "ApplyObjects", objectsOf("", numbered(92, rule("pay"))), numbered(5, rule("hidden"))},
 		"secret in use": {
 			web, "ApplyObjects", objectsOf("", robotObject("pay/own", robotSecret(1))), robotObject("pay/ci", robotSecret(1)),
 		},
@@ -82,4 +77,27 @@ func TestAnOptionThatAnOldClientOmitsIsNamed(t *testing.T) {
 	f.want("root", "ApplyObjects", objectsOf("", "{'name':'g','vulnerabilityRule':{'allowPushes':true,"+gate+"}}"), "!loses")
 	f.want("root", "ApplyObjects", objectsOf(dry+",", "{'name':'g','vulnerabilityRule':{"+gate+"}}"), "loses the option")
 	f.want("root", "SetVerdictPolicy", "{'revision':1,'preview':true,'policy':{'gates':[{'name':'g',"+gate+"}]}}", "allow_pushes")
+}
+
+func TestAnExpiredEntryEndsOnlyItsOwnExemption(t *testing.T) {
+	const expired = "{'name':'pay/xz','exemption':{'id':'CVE-1','reason':'unused','until':'2000-01-01T00:00:00Z'}}"
+	valid := "{'name':'pay/xz','exemption':{" + exemptionTerms() + "}}"
+	f := newAccessFixture(t)
+	f.want("root", "ApplyObjects", objectsOf("", valid))
+	f.want("root", "ApplyObjects", objectsOf("", expired), "invalid_argument")
+	f.want("root", "ApplyObjects", objectsOf(skipping, expired, valid), "!OBJECT_ACTION_DELETE")
+	f.want("root", "ApplyObjects", objectsOf(skipping+takingOver+"'source':'other',", expired), noChanges, "stays in effect", "!skipped")
+	f.want("auditor", "ApplyObjects", objectsOf(skipping+dry+",'review':true,", expired), "OBJECT_ACTION_DELETE")
+
+	byTeam := strings.Replace(valid, "xz", "team", 1)
+	f.want("lead", "ApplyObjects", objectsOf("", byTeam))
+	f.want("root", "ApplyObjects", objectsOf("'skipConflicts':true,", expired, byTeam), "OBJECT_ACTION_DELETE", "'skippedCode'")
+}
+
+func TestAVulnerabilityRuleWaitsForItsExemption(t *testing.T) {
+	const gate = "{'name':'pay/g','vulnerabilityRule':{'repositories':['pay/**'],'severity':'SEVERITY_HIGH','refusePulls':true}}"
+	exemption := "{'name':'pay/e#','exemption':{" + exemptionTerms() + "}}"
+	f := newAccessFixture(t)
+	f.want("lead", "ApplyObjects", objectsOf("", numbered(500, exemption)))
+	f.want("root", "ApplyObjects", objectsOf(skipping, gate, strings.Replace(exemption, "#", "new", 1)), noChanges, "depends on the skipped")
 }

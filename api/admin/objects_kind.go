@@ -172,7 +172,7 @@ func changedFields(stored, want *adminv1.Object, sameSecret func(field, value st
 			same = true
 			if secret.GetStored() && !was.Has(field) {
 				missing := invalidField(metav1.Noun_NOUN_SECRET, name, "this registry does not have the secret: supply its value")
-				return nil, &conflictError{error: missing, onlySecret: want.GetRobot() != nil}
+				return nil, &conflictError{error: missing, partial: want.GetRobot() != nil}
 			}
 		case isSecret && (secret.GetValue() == "" || !was.Has(field)):
 			same = secret.GetValue() == "" && !was.Has(field)

@@ -1,6 +1,8 @@
 package admin
 
 import (
+	"cmp"
+	"errors"
 	"slices"
 
 	"google.golang.org/protobuf/proto"
@@ -12,58 +14,78 @@ import (
 
 // The rules of a project share a limit of patterns. Exceeding it is a conflict if the rules of the request alone are within it.
 
-// rejectFullProjects reports the access rules and tag protections for which other entries of next leave no room in a project.
-func (p *objectPlan) rejectFullProjects(next *metav1.Policy, changes []*objectChange) {
-	err := policy.CheckSize(next)
+// rejectFullAccess reports the changes for which other entries leave no room in the access policy. Updates and protections may
+// restrict access, so they are reported only if the policy is full without the other new entries.
+func (p *objectPlan) rejectFullAccess(command *metav1.ApplyPolicy, changes []*objectChange) {
+	next, err := p.view.rights.Apply(command)
 	if err == nil {
+		err = p.view.rights.CheckShare(next)
+	}
+	full, isFull := errors.AsType[*policy.FullError](err)
+	if err == nil {
+		err = p.view.checkSelfServiceGrowth(next)
+		full, isFull = &policy.FullError{}, err != nil
+	}
+	listed := proto.CloneOf(command.GetPolicy())
+	listed.Rules = appliedEntries(p, metav1.ObjectKind_OBJECT_KIND_ACCESS_RULE, listed.GetRules())
+	listed.Protections = appliedEntries(p, metav1.ObjectKind_OBJECT_KIND_TAG_PROTECTION, listed.GetProtections())
+	listed.Robots = appliedEntries(p, metav1.ObjectKind_OBJECT_KIND_ROBOT, listed.GetRobots())
+	if !isFull || policy.CheckSize(listed) != nil || policy.Compile(listed).CheckReach() != nil {
 		return
 	}
-	listed := selectEntries(next, func(ref objectRef, _ []string) bool { return p.applies(ref) })
-	listed.Groups = next.GetGroups()
-	if policy.CheckSize(listed) != nil {
-		return
+	growing := filter(changes, func(c *objectChange) bool { return p.needsRoom(c, full) })
+	if created := filter(growing, func(c *objectChange) bool { return c.stored == nil && !c.isProtection() }); len(created) > 0 {
+		growing = created
 	}
-	results := map[projectKindKey]error{}
-	for _, c := range p.upserts(metav1.ObjectKind_OBJECT_KIND_ACCESS_RULE, metav1.ObjectKind_OBJECT_KIND_TAG_PROTECTION) {
-		for _, pattern := range p.reader.scope(c.want).review {
-			key := projectKindKey{firstComponent(pattern), c.kind}
-			if _, checked := results[key]; !checked {
-				results[key] = checkProjectSize(next, key)
-			}
-			if results[key] != nil {
-				p.reject(c, &conflictError{error: invalid(metav1.Noun_NOUN_POLICY, "%v", results[key])})
-				break
-			}
-		}
-	}
-	if len(p.problems) > 0 {
-		return
-	}
-	for _, c := range changes { // the policy as a whole is full, so only the changes that need no room are made
-		if c.want != nil && (c.stored == nil || proto.Size(specOf(c.want).Interface()) > proto.Size(specOf(c.stored).Interface())) {
-			p.reject(c, &conflictError{error: asInvalid(err)})
-		}
+	for _, c := range growing {
+		p.reject(c, &conflictError{error: asInvalid(err), noRoom: true, partial: c.stored.GetGroup() != nil})
 	}
 }
 
-// checkProjectSize is policy.CheckSize for the entries of one kind that have a pattern in one project.
-func checkProjectSize(all *metav1.Policy, key projectKindKey) error {
-	inProject := func(pattern string) bool { return firstComponent(pattern) == key.project }
-	return policy.CheckSize(selectEntries(all, func(ref objectRef, patterns []string) bool {
-		return ref.kind == key.kind && slices.ContainsFunc(patterns, inProject)
-	}))
+// needsRoom reports whether a change may add to the exceeded amount.
+func (p *objectPlan) needsRoom(c *objectChange, full *policy.FullError) bool {
+	isFull := func(pattern string) bool { return slices.Contains(full.Projects, firstComponent(pattern)) }
+	switch {
+	case c.want == nil || c.kind == metav1.ObjectKind_OBJECT_KIND_INITIAL_RULE:
+		return false
+	case full.Section == policy.SectionRules:
+		return slices.ContainsFunc(c.want.GetAccessRule().GetRepositories(), isFull)
+	case len(full.Projects) > 0:
+		return slices.ContainsFunc(c.want.GetTagProtection().GetRepositories(), isFull)
+	case c.stored == nil:
+		return true
+	case full.Section == policy.SectionRobots:
+		return len(p.newlyUsed(c)) > 0 || len(p.reader.scope(c.want).review) > len(p.reader.scope(c.stored).review)
+	}
+	return proto.Size(specOf(c.want).Interface()) > proto.Size(specOf(c.stored).Interface())
 }
 
-// selectEntries returns a policy with the rules and protections that satisfy keep.
-func selectEntries(all *metav1.Policy, keep func(ref objectRef, patterns []string) bool) *metav1.Policy {
-	return &metav1.Policy{
-		Rules: filter(all.GetRules(), func(r *metav1.Rule) bool {
-			return keep(objectRef{metav1.ObjectKind_OBJECT_KIND_ACCESS_RULE, r.GetName()}, r.GetRepositories())
-		}),
-		Protections: filter(all.GetProtections(), func(r *metav1.Protection) bool {
-			return keep(objectRef{metav1.ObjectKind_OBJECT_KIND_TAG_PROTECTION, r.GetName()}, r.GetRepositories())
-		}),
+// missingSafeguard returns an object that was skipped for lack of room, and without which a change would grant or deny too much.
+func (p *objectPlan) missingSafeguard(c *objectChange, unfit map[projectKindKey]*objectChange) (first *objectChange) {
+	project := p.reader.scope(c.object()).project
+	isProjectRobot := c.want.GetRobot() != nil && !c.isPolicyRobot()
+	grants := isProjectRobot || c.want.GetMember() != nil || c.want.GetAccessRule() != nil || c.want.GetMirror() != nil
+	switch {
+	case c.want.GetVulnerabilityRule() != nil:
+		return firstOverlapping(project, []metav1.ObjectKind{metav1.ObjectKind_OBJECT_KIND_EXEMPTION}, unfit)
+	case grants && c.stored == nil:
+		return firstOverlapping(project, restrictingKinds, unfit)
+	case len(without(c.want.GetGroup().GetMembers(), c.stored.GetGroup().GetMembers())) > 0:
+		group := p.before.rules().For(policy.Identity{Subject: policy.KindGroup + c.name}, nil)
+		for _, pattern := range group.Patterns(policy.Pull) {
+			first = cmp.Or(first, firstOverlapping(policy.CommonProject(pattern), restrictingKinds, unfit))
+		}
 	}
+	return first
+}
+
+var restrictingKinds = []metav1.ObjectKind{
+	metav1.ObjectKind_OBJECT_KIND_ACCESS_RULE, metav1.ObjectKind_OBJECT_KIND_TAG_PROTECTION, metav1.ObjectKind_OBJECT_KIND_IMMUTABLE_TAGS,
+}
+
+// appliedEntries returns the entries that will have the settings of the request.
+func appliedEntries[T namedEntry](p *objectPlan, kind metav1.ObjectKind, entries []T) []T {
+	return filter(entries, func(e T) bool { return p.applies(objectRef{kind, e.GetName()}) })
 }
 
 // rejectFullPolicy reports the changes of a project's signature and vulnerability policy, and returns true, if other rules of next

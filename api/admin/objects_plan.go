@@ -94,6 +94,8 @@ type objectPlan struct {
 	input, deleted map[objectRef]*objectChange
 	changes        []*objectChange
 	steps          []objectStep
+	// expired holds the exemptions of the request that have ended. They are not in input.
+	expired []objectRef
 	// unwanted holds the objects that are deleted, or that would be pruned if they were not in use.
 	unwanted map[objectRef]bool
 	out      *adminv1.ApplyObjectsResponse
@@ -231,6 +233,10 @@ const maxObjectName = 1024
 // normalizeObjects validates each object of the request on its own.
 func normalizeObjects(_ context.Context, p *objectPlan) error {
 	for i, o := range p.req.GetObjects() {
+		if p.hasExpired(o) {
+			p.expired = append(p.expired, refOf(o))
+			continue
+		}
 		want := &adminv1.Object{Name: o.GetName(), Owner: o.GetOwner(), Spec: proto.CloneOf(o).GetSpec()}
 		c := &objectChange{objectRef: refOf(o), index: i, want: want}
 		err := p.normalize(want)
@@ -272,9 +278,9 @@ func (s *objectService) checkRef(ref objectRef) error {
 
 // inputOf returns the objects of the request whose kind satisfies keep, in their order.
 func (p *objectPlan) inputOf(keep func(metav1.ObjectKind) bool) (changes []*objectChange) {
-	for _, o := range p.req.GetObjects() {
-		if ref := refOf(o); keep(ref.kind) {
-			changes = append(changes, p.input[ref])
+	for i, o := range p.req.GetObjects() {
+		if c := p.input[refOf(o)]; c != nil && c.index == i && keep(c.kind) {
+			changes = append(changes, c)
 		}
 	}
 	return changes
@@ -345,6 +351,10 @@ func (p *objectPlan) findChangedFields(c *objectChange) (err error) {
 		if err := p.resolveRobotSecret(c); err != nil {
 			return err
 		}
+	}
+	if group := c.want.GetGroup(); group != nil && p.skipped[c.objectRef] != nil {
+		added := without(group.GetMembers(), c.stored.GetGroup().GetMembers())
+		group.Members = without(group.GetMembers(), added)
 	}
 	c.fields, err = changedFields(c.stored, c.want, func(field, value string) (bool, error) { return p.sameSecret(c, field, value) })
 	p.compareOwner(c)

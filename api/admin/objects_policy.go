@@ -253,12 +253,11 @@ func (s projectService) writePolicy(_ context.Context, p *objectPlan) error {
 		Protections: protections.sorted(),
 		Robots:      robots.sorted(),
 	}
-	p.rejectFullProjects(command.GetPolicy(), changes)
-	if len(p.problems) > 0 {
-		return nil
-	}
 	if _, err := s.preview(p.view, command, false); err != nil {
-		p.rejectOneOf(changes, err)
+		p.rejectFullAccess(command, changes)
+		if len(p.problems) == 0 {
+			p.rejectOneOf(changes, err)
+		}
 		return nil
 	}
 	p.run(changes, &metav1.Command{Kind: &metav1.Command_ApplyPolicy{ApplyPolicy: command}})

@@ -316,7 +316,7 @@ func (s projectService) deleteFromProjects(_ context.Context, p *objectPlan) err
 	}
 	p.runInBatches(remaining, memberCommand)
 	known := accounts{loginMethods: s.logins(), state: p.view.Access()}
-	skipped := p.skippedInput()
+	skipped, _ := p.skippedInput()
 	for _, project := range slices.Sorted(maps.Keys(lastChange)) {
 		if !p.req.GetForce() && !p.unwanted[objectRef{metav1.ObjectKind_OBJECT_KIND_PROJECT, project}] &&
 			known.losesLastAdmin(p.before.rules(), p.view.rules(), project) {

@@ -51,7 +51,7 @@ func (c *objectCall) hasReadOnlyObject(v callerView) bool {
 	}
 	return slices.ContainsFunc(c.req.GetObjects(), func(given *adminv1.Object) bool {
 		o := proto.CloneOf(given)
-		return c.normalize(o) == nil && readOnly(o)
+		return (c.hasExpired(o) || c.normalize(o) == nil) && readOnly(o)
 	})
 }
 

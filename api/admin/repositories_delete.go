@@ -185,6 +185,9 @@ func (r *repositoryService) RemoveManifest(
 		out.Whole = req.GetForEver() || (req.GetWhole() && v.DeletesWhole())
 		err := cmp.Or(describeManifestDeletion(v.View, req.GetRepository(), d, out), v.guard(req.GetRepository()).DropManifest(d),
 			v.Unwritten(req.GetRepository(), "", d, req.GetSeen()))
+		if err == nil && out.GetWhole() {
+			err = v.guard(req.GetRepository()).DropPlatforms(d)
+		}
 		if err == nil {
 			out.Erasure, out.HeldUntil, err = r.deletionTimes(v, req.GetRepository(), req.GetForEver(), out.GetManifest().GetTags()...)
 		}

@@ -78,7 +78,8 @@ func (r Rights) Apply(c *metav1.ApplyPolicy) (*metav1.Policy, error) {
 // CheckSize returns an error if a policy has too many bytes, or too many patterns in one project.
 func CheckSize(p *metav1.Policy) error {
 	if n := proto.Size(p); n > MaxPolicy {
-		return fmt.Errorf("the rules have %d bytes, at most %d are accepted: combine rules with groups and patterns", n, MaxPolicy)
+		err := fmt.Errorf("the rules have %d bytes, at most %d are accepted: combine rules with groups and patterns", n, MaxPolicy)
+		return &FullError{error: err}
 	}
 	return cmp.Or(
 		checkProjects("rules", p.GetRules(), maxRulePatterns, func(r *metav1.Rule) int { return len(r.GetTags()) }),
@@ -89,6 +90,7 @@ func CheckSize(p *metav1.Policy) error {
 
 // checkProjects limits the number of patterns per project, and thus the cost of evaluating one tag.
 func checkProjects[T interface{ GetRepositories() []string }](section string, entries []T, limit int, tagPatterns func(T) int) error {
+	var full []string
 	patterns := map[string]int{}
 	for _, e := range entries {
 		for _, p := range e.GetRepositories() {
@@ -97,12 +99,15 @@ func checkProjects[T interface{ GetRepositories() []string }](section string, en
 		for _, name := range projects(e.GetRepositories()) {
 			patterns[name] += tagPatterns(e)
 			if patterns[name] > limit {
-				return fmt.Errorf("the %s of %.80q exceed the limit of %d repository and tag patterns: combine patterns with *",
-					section, name, limit)
+				full = append(full, name)
 			}
 		}
 	}
-	return nil
+	if len(full) == 0 {
+		return nil
+	}
+	const format = "the %s of %.80q exceed the limit of %d repository and tag patterns: combine patterns with *"
+	return &FullError{fmt.Errorf(format, section, full[0], limit), section, full}
 }
 
 // editor holds the state of one call to Apply.

@@ -29,7 +29,7 @@ func (e editor) updateRobots() error {
 		return err
 	}
 	after.robots = robots
-	if err := checkReach(after); err != nil {
+	if err := after.CheckReach(); err != nil {
 		return err
 	}
 	for _, robot := range sortedByName(robots) {
@@ -58,8 +58,16 @@ func (e editor) updateRobots() error {
 	return nil
 }
 
-// checkReach limits the total number of patterns that Rules.Reach visits for all robots.
-func checkReach(r *Rules) error {
+// CheckReach limits the total number of patterns that Rules.Reach visits for all robots.
+func (r *Rules) CheckReach() error {
+	if total := r.robotPatterns(); total > maxReach {
+		const format = "counted for each robot, the rules have %d patterns, at most %d are accepted: combine patterns with *"
+		return &FullError{error: fmt.Errorf(format, total, maxReach), Section: SectionRobots}
+	}
+	return nil
+}
+
+func (r *Rules) robotPatterns() int {
 	patterns := map[string]int{}
 	for principal, rules := range r.byPrincipal {
 		for _, rule := range rules {
@@ -78,11 +86,7 @@ func checkReach(r *Rules) error {
 			total += patterns[group]
 		}
 	}
-	if total > maxReach {
-		return fmt.Errorf("counted for each robot, the rules have %d patterns, at most %d are accepted: combine patterns with *",
-			total, maxReach)
-	}
-	return nil
+	return total
 }
 
 // robotsAfter returns all robots after the change, by name.

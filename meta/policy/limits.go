@@ -4,7 +4,45 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+
+	"google.golang.org/protobuf/proto"
+
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
+
+// FullError reports that a policy exceeds a limit that its entries share.
+type FullError struct {
+	error
+	// Section is empty for a limit of bytes. Projects is set for a limit that each project has.
+	Section  string
+	Projects []string
+}
+
+// CheckShare returns a *FullError if next grows the entries of the caller's projects beyond a quarter of the bytes, or of the patterns
+// for robots, that the other entries leave. Admins of Everything have no such limit.
+func (r Rights) CheckShare(next *metav1.Policy) error {
+	if r.Allows(Administer, Everything) {
+		return nil
+	}
+	own := projects(r.Reach(Administer))
+	isOwn := func(pattern string) bool { return slices.Contains(own, project(pattern)) }
+	others := proto.CloneOf(next)
+	others.Rules = slices.DeleteFunc(others.Rules, func(e *metav1.Rule) bool { return slices.ContainsFunc(e.GetRepositories(), isOwn) })
+	others.Robots = slices.DeleteFunc(others.Robots, func(e *metav1.Robot) bool { return slices.ContainsFunc(e.GetOwner(), isOwn) })
+	others.Protections = slices.DeleteFunc(others.Protections, func(e *metav1.Protection) bool {
+		return slices.ContainsFunc(e.GetOwner(), isOwn)
+	})
+	const format = "the access rules of your projects would exceed their share of %d %s: combine rules, or ask a registry-wide admin"
+	used := proto.Size(others)
+	if share := (MaxPolicy - used) / 4; proto.Size(next) > max(used+share, proto.Size(r.rules.policy)) {
+		return &FullError{error: fmt.Errorf(format, share, "bytes")}
+	}
+	used = Compile(others).robotPatterns()
+	if share := (maxReach - used) / 4; Compile(next).robotPatterns() > max(used+share, r.rules.robotPatterns()) {
+		return &FullError{error: fmt.Errorf(format, share, "patterns, counted for each robot"), Section: SectionRobots}
+	}
+	return nil
+}
 
 // CheckAdminLimit returns an error if the caller administers so many patterns of one project that Apply rejects all of their
 // changes. It only reports projects with a pattern that visible accepts.

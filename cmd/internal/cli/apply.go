@@ -12,7 +12,6 @@ import (
 	"connectrpc.com/connect"
 	"github.com/spf13/cobra"
 	"golang.org/x/term"
-	"google.golang.org/protobuf/proto"
 
 	"github.com/pontoon-registry/pontoon/cmd/config"
 	"github.com/pontoon-registry/pontoon/cmd/internal/objectfile"
@@ -102,7 +101,7 @@ func (a *app) apply(cmd *cobra.Command, flags *applyFlags) error {
 	if !req.GetRelease() {
 		set = objectfile.Load(flags.paths, flags.load)
 	}
-	req.Objects, req.Deletions, req.ImplyRobots = set.Objects, set.Deletions, set.ImplyRobots
+	req.Objects, req.ImplyRobots = slices.Concat(set.Objects, set.Expired), set.ImplyRobots
 	req.Review = flags.Dry || flags.check
 	if len(set.Problems) > 0 {
 		return a.reportInvalidInput(ctx, set, req)
@@ -144,7 +143,9 @@ func (a *app) checkNothingPruned(cmd *cobra.Command, set *objectfile.Set, req *a
 	req.DryRun = true
 	res, err := a.applyObjects(cmd.Context(), set, req)
 	for _, c := range res.GetChanges() {
-		hasExpired := slices.ContainsFunc(set.Deletions, func(ref *adminv1.ObjectRef) bool { return proto.Equal(ref, c.GetObject()) })
+		hasExpired := slices.ContainsFunc(req.GetObjects(), func(o *adminv1.Object) bool {
+			return o.GetExemption() != nil && c.GetBefore().GetExemption() != nil && o.GetName() == c.GetObject().GetName()
+		})
 		if c.GetAction() == adminv1.ObjectAction_OBJECT_ACTION_DELETE && !hasExpired {
 			return usageErrorf(cmd, "%s is empty or missing, so --prune would delete the objects that it should contain: "+
 				"nothing was changed. If it is not needed, remove it", set.Empty[0])
@@ -218,6 +219,14 @@ func (a *app) applyObjects(
 	ctx context.Context, set *objectfile.Set, req *adminv1.ApplyObjectsRequest,
 ) (*adminv1.ApplyObjectsResponse, error) {
 	res, err := call(ctx, a, objectService.withTimeout(bulkTimeout), objectClient.ApplyObjects, req)
+	isExpired := func(p *adminv1.ObjectProblem) bool {
+		return p.GetField() == "until" && int(p.GetIndex()) >= len(set.Objects)
+	}
+	if len(req.GetObjects()) > len(set.Objects) && slices.ContainsFunc(objectProblems(err).GetProblems(), isExpired) {
+		verb.Warn(a.err, []string{"expired exemptions are ignored, and end no stored exemption until the nodes are upgraded"})
+		req.Objects = set.Objects
+		return a.applyObjects(ctx, set, req)
+	}
 	if details := objectProblems(err); len(details.GetProblems()) > 0 {
 		return nil, problemsError(exitCode(err), "nothing was changed", set.Locate(details.GetProblems()), int(details.GetOmitted()))
 	}

@@ -2,6 +2,7 @@ package cli
 
 import (
 	"context"
+	"errors"
 	"net"
 	"net/http"
 	"net/http/httptest"
@@ -11,8 +12,11 @@ import (
 	"strings"
 	"testing"
 
+	"connectrpc.com/connect"
+
 	"github.com/pontoon-registry/pontoon/api/admin"
 	"github.com/pontoon-registry/pontoon/cmd/config"
+	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 )
 
 // serveAsOldNode forwards calls from one socket to another. Like release 18b9dbf, the result accepts requests with new fields and
@@ -80,5 +84,37 @@ func TestNewOptionsAreNotWrittenThroughAnOldNode(t *testing.T) {
 				t.Errorf("new node: %v", err)
 			}
 		})
+	}
+}
+
+func TestExpiredExemptionsAreOmittedForAnOldNode(t *testing.T) {
+	detail, err := connect.NewErrorDetail(&adminv1.ObjectProblems{Problems: []*adminv1.ObjectProblem{{Index: new(int32(1)), Field: "until"}}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	apply := connect.NewUnaryHandlerSimple("/", func(_ context.Context, req *adminv1.ApplyObjectsRequest) (*adminv1.ApplyObjectsResponse, error) {
+		if len(req.GetObjects())+len(req.GetDeletions()) == 1 {
+			return &adminv1.ApplyObjectsResponse{}, nil
+		}
+		rejection := connect.NewError(connect.CodeInvalidArgument, errors.New("expired"))
+		rejection.AddDetail(detail)
+		return nil, rejection
+	})
+	socket := newTestHost(t).path("old.sock")
+	listener, err := new(net.ListenConfig).Listen(t.Context(), "unix", socket)
+	if err != nil {
+		t.Fatal(err)
+	}
+	server := &httptest.Server{Listener: listener, Config: &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set(admin.VersionHeader, "11")
+		apply.ServeHTTP(w, r)
+	})}}
+	server.Start()
+	defer server.Close()
+	input := strings.NewReader("exemptions: [{name: xz, id: CVE-1, reason: r, until: 2000-01-01}]\nprojects: [{name: web}]\n")
+	var out syncBuffer
+	err = run(t.Context(), []string{"apply", "-f", "-", "--yes", "--socket", socket}, stdio{input, &out, &out})
+	if err != nil || !strings.Contains(out.String(), "expired exemptions are ignored") {
+		t.Errorf("got %v: %s", err, out.String())
 	}
 }

@@ -119,17 +119,17 @@ func formatQuota(m mapping, o *adminv1.Object) {
 	m.size("unreferenced", o.GetQuota().GetUnnamed())
 }
 
-// parseExemption turns an expired exemption into a deletion, because the stored exemption may end later.
+// parseExemption adds an expired exemption to Set.Expired.
 func parseExemption(e *entry) []*adminv1.Object {
 	e.expect("exemptions", "name", "id", "reason", "until")
 	e.require("name", "id", "reason", "until")
 	spec := &adminv1.ExemptionSpec{Id: e.word("id"), Reason: trimBlock(e.word("reason")), Until: e.timestamp("until")}
+	objects := one(e.word("name"), &adminv1.Object{Spec: &adminv1.Object_Exemption{Exemption: spec}})
 	if spec.GetUntil() != nil && spec.GetUntil().AsTime().Before(time.Now()) {
-		e.warn("until", "the exemption has expired")
-		e.file.Deletions = append(e.file.Deletions, &adminv1.ObjectRef{Kind: metav1.ObjectKind_OBJECT_KIND_EXEMPTION, Name: e.word("name")})
+		e.file.Expired = append(e.file.Expired, objects...)
 		return nil
 	}
-	return one(e.word("name"), &adminv1.Object{Spec: &adminv1.Object_Exemption{Exemption: spec}})
+	return objects
 }
 
 func formatExemption(m mapping, o *adminv1.Object) {

@@ -72,8 +72,8 @@ type Set struct {
 	Objects  []*adminv1.Object
 	Problems []config.Problem
 	Warnings []string
-	// Deletions are the objects that must not exist, because their entries have expired.
-	Deletions []*adminv1.ObjectRef
+	// Expired are the exemptions that have ended by the local clock. They are not in Objects, which may renew them.
+	Expired []*adminv1.Object
 	// ImplyRobots reports that the input has an access file without the section robots. Such a file creates the robots
 	// that it names.
 	ImplyRobots bool
@@ -255,12 +255,8 @@ func merge(files []*file) *Set {
 		all.Problems, all.Warnings = append(all.Problems, f.Problems...), append(all.Warnings, f.Warnings...)
 		all.Unterminated, all.invalid = append(all.Unterminated, f.Unterminated...), append(all.invalid, f.invalid...)
 		all.ImplyRobots, all.incomplete = all.ImplyRobots || f.ImplyRobots, all.incomplete || f.incomplete
-		all.Deletions = append(all.Deletions, f.Deletions...)
+		all.Expired = append(all.Expired, f.Expired...)
 	}
-	all.Deletions = slices.DeleteFunc(all.Deletions, func(ref *adminv1.ObjectRef) bool {
-		_, renewed := first[identity{ref.GetKind(), ref.GetName()}]
-		return renewed
-	})
 	return all
 }
 

@@ -4342,7 +4342,7 @@ components:
           description: 'With dry_run: if the caller may review the objects but does not administer them, return the changes that their admin would make. Supplied secrets are then not compared with stored ones.'
         skipConflicts:
           type: boolean
-          description: Skip the changes that conflict with changes by hand, such as a rotated secret or an object that was created again, and make the others. See ApplyObjectsResponse.skipped. Any other problem still rejects the whole request, and so does a conflict while the source manages no objects yet.
+          description: Skip the changes that conflict with changes by hand, such as a rotated secret or an object that was created again, and make the others. See ApplyObjectsResponse.skipped. Any other problem still rejects the whole request, and so does a conflict while the source manages no objects yet. An expired exemption is accepted, and ends the one that the source manages.
         source:
           type: string
           description: 'The source that manages the objects: up to 63 lowercase letters, digits, dots, underscores and hyphens. Defaults to "default". For a caller who is not a registry-wide admin, it is recorded as PROJECT/SOURCE, with each object''s project. Any caller may use that form, if all objects belong to that project.'

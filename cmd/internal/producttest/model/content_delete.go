@@ -89,10 +89,8 @@ func (s *Site) checkFormerTags(p *Prediction, op Op) {
 		return
 	}
 	r := s.repo(op.Repo)
-	hadTag := len(r.tagsOf(op.Image)) > 0
 	for _, f := range r.History {
 		isOwn := f.Image == op.Image && f.Tag != ""
-		hadTag = hadTag || isOwn
 		related := slices.ContainsFunc(withChildren(f.Image), func(m string) bool {
 			return m == Images[op.Image].Subject || slices.Contains(withChildren(op.Image), m)
 		})
@@ -104,9 +102,7 @@ func (s *Site) checkFormerTags(p *Prediction, op Op) {
 			p.Tolerate(Refused)
 		}
 	}
-	if !hadTag {
-		p.Tolerate(Refused) // unless the user has pushed it
-	}
+	p.Tolerate(Refused) // unless the user has pushed it or another user has tagged it, which the model does not record
 }
 
 // deleteManifest moves a manifest to the trash, under its tags if it has any.

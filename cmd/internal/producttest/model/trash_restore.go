@@ -39,7 +39,12 @@ func (s *Site) checkRestore(p *Prediction, op Op, from *Repo, f Former, all []Fo
 	if from.Cached != nil && (s.Repos[op.Repo] == nil || r.Cached != nil) { // a cache has only the platforms and layers that it has fetched
 		w.sparse = true
 		w.With = filter(w.With, func(platform string) bool { return slices.Contains(from.Dropped, platform) })
-		last := from.latest(func(other Former) bool { return other.Tag == f.Tag })[0]
+		var last Former
+		for _, life := range append(slices.Clone(s.Deleted[op.Repo]), r) {
+			for _, value := range life.latest(func(other Former) bool { return other.Tag == f.Tag }) {
+				last = value
+			}
+		}
 		wasDeleted := r.Tags[f.Tag].Image == "" && last.Image == f.Image && !last.Withdrawn
 		w.cached = f.Tag == "" || r.has(f) || wasDeleted
 		if from != r && len(from.trashed()) == 0 {

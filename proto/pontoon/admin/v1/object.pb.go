@@ -1844,7 +1844,7 @@ type ApplyObjectsRequest struct {
 	ImplyRobots bool `protobuf:"varint,10,opt,name=imply_robots,json=implyRobots,proto3" json:"imply_robots,omitempty"`
 	// Skip the changes that conflict with changes by hand, such as a rotated secret or an object that was created again, and
 	// make the others. See ApplyObjectsResponse.skipped. Any other problem still rejects the whole request, and so does a
-	// conflict while the source manages no objects yet.
+	// conflict while the source manages no objects yet. An expired exemption is accepted, and ends the one that the source manages.
 	SkipConflicts bool `protobuf:"varint,11,opt,name=skip_conflicts,json=skipConflicts,proto3" json:"skip_conflicts,omitempty"`
 	// With dry_run: if the caller may review the objects but does not administer them, return the changes that their admin
 	// would make. Supplied secrets are then not compared with stored ones.

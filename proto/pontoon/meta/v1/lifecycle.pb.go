@@ -156,7 +156,9 @@ type FormerValue struct {
 	// The tag's push time, which a restore reinstates. Since version 10.
 	PushTime *PushTime `protobuf:"bytes,12,opt,name=push_time,json=pushTime,proto3" json:"push_time,omitempty"`
 	// True if a rename has brought the value under an admission rule that did not apply to it before. Since version 11.
-	Unadmitted    bool `protobuf:"varint,590,opt,name=unadmitted,proto3" json:"unadmitted,omitempty"`
+	Unadmitted bool `protobuf:"varint,590,opt,name=unadmitted,proto3" json:"unadmitted,omitempty"`
+	// True if garbage collection deleted an image that nothing else claimed. Since version 12.
+	EvictFirst    bool `protobuf:"varint,13,opt,name=evict_first,json=evictFirst,proto3" json:"evict_first,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -278,6 +280,13 @@ func (x *FormerValue) GetPushTime() *PushTime {
 func (x *FormerValue) GetUnadmitted() bool {
 	if x != nil {
 		return x.Unadmitted
+	}
+	return false
+}
+
+func (x *FormerValue) GetEvictFirst() bool {
+	if x != nil {
+		return x.EvictFirst
 	}
 	return false
 }
@@ -2037,7 +2046,7 @@ var File_pontoon_meta_v1_lifecycle_proto protoreflect.FileDescriptor
 
 const file_pontoon_meta_v1_lifecycle_proto_rawDesc = "" +
 	"\n" +
-	"\x1fpontoon/meta/v1/lifecycle.proto\x12\x0fpontoon.meta.v1\x1a\x1cpontoon/meta/v1/rename.proto\x1a\x1bpontoon/meta/v1/state.proto\x1a\x1dpontoon/meta/v1/verdict.proto\"\xca\x03\n" +
+	"\x1fpontoon/meta/v1/lifecycle.proto\x12\x0fpontoon.meta.v1\x1a\x1cpontoon/meta/v1/rename.proto\x1a\x1bpontoon/meta/v1/state.proto\x1a\x1dpontoon/meta/v1/verdict.proto\"\xeb\x03\n" +
 	"\vFormerValue\x12\x16\n" +
 	"\x06digest\x18\x01 \x01(\fR\x06digest\x12\x1d\n" +
 	"\n" +
@@ -2055,7 +2064,9 @@ const file_pontoon_meta_v1_lifecycle_proto_rawDesc = "" +
 	"\tpush_time\x18\f \x01(\v2\x19.pontoon.meta.v1.PushTimeR\bpushTime\x12\x1f\n" +
 	"\n" +
 	"unadmitted\x18\xce\x04 \x01(\bR\n" +
-	"unadmitted\"\xf1\x01\n" +
+	"unadmitted\x12\x1f\n" +
+	"\vevict_first\x18\r \x01(\bR\n" +
+	"evictFirst\"\xf1\x01\n" +
 	"\fHeldManifest\x125\n" +
 	"\bmanifest\x18\x01 \x01(\v2\x19.pontoon.meta.v1.ManifestR\bmanifest\x12\x12\n" +
 	"\x04body\x18\x02 \x01(\fR\x04body\x12\x14\n" +

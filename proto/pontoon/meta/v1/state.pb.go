@@ -2080,8 +2080,10 @@ type Manifest struct {
 	Nature ManifestNature `protobuf:"varint,15,opt,name=nature,proto3,enum=pontoon.meta.v1.ManifestNature" json:"nature,omitempty"`
 	// A hash of each layer's descriptor, for a large manifest that was pushed to cosign's .sig or .att tag. Since version 12.
 	SignatureHashes [][]byte `protobuf:"bytes,41,rep,name=signature_hashes,json=signatureHashes,proto3" json:"signature_hashes,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// The longest trash window, in nanoseconds, of the indexes with this manifest that garbage collection deleted. Since version 12.
+	IndexWindow   *int64 `protobuf:"varint,42,opt,name=index_window,json=indexWindow,proto3,oneof" json:"index_window,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Manifest) Reset() {
@@ -2210,6 +2212,13 @@ func (x *Manifest) GetSignatureHashes() [][]byte {
 		return x.SignatureHashes
 	}
 	return nil
+}
+
+func (x *Manifest) GetIndexWindow() int64 {
+	if x != nil && x.IndexWindow != nil {
+		return *x.IndexWindow
+	}
+	return 0
 }
 
 // ManifestCopy describes how a manifest arrived in a repository, if its author did not push it there.
@@ -5490,7 +5499,7 @@ const file_pontoon_meta_v1_state_proto_rawDesc = "" +
 	"\n" +
 	"media_type\x18\x01 \x01(\tR\tmediaType\x12\x12\n" +
 	"\x04body\x18\x02 \x01(\fR\x04body\x12\"\n" +
-	"\frepositories\x18\x03 \x01(\x03R\frepositories\"\x8f\x04\n" +
+	"\frepositories\x18\x03 \x01(\x03R\frepositories\"\xc8\x04\n" +
 	"\bManifest\x12.\n" +
 	"\x06pushed\x18\x01 \x01(\v2\x16.pontoon.meta.v1.StampR\x06pushed\x12\x1c\n" +
 	"\tconfirmed\x18\x02 \x01(\x03R\tconfirmed\x12\x1d\n" +
@@ -5507,7 +5516,9 @@ const file_pontoon_meta_v1_state_proto_rawDesc = "" +
 	"\x0eoptional_blobs\x18\v \x03(\fR\roptionalBlobs\x121\n" +
 	"\x04copy\x18( \x01(\v2\x1d.pontoon.meta.v1.ManifestCopyR\x04copy\x127\n" +
 	"\x06nature\x18\x0f \x01(\x0e2\x1f.pontoon.meta.v1.ManifestNatureR\x06nature\x12)\n" +
-	"\x10signature_hashes\x18) \x03(\fR\x0fsignatureHashes\"\x87\x01\n" +
+	"\x10signature_hashes\x18) \x03(\fR\x0fsignatureHashes\x12&\n" +
+	"\findex_window\x18* \x01(\x03H\x00R\vindexWindow\x88\x01\x01B\x0f\n" +
+	"\r_index_window\"\x87\x01\n" +
 	"\fManifestCopy\x12\x1a\n" +
 	"\bexternal\x18\x01 \x01(\bR\bexternal\x12#\n" +
 	"\rpromoted_from\x18\x02 \x03(\tR\fpromotedFrom\x12\x1e\n" +
@@ -6099,6 +6110,7 @@ func file_pontoon_meta_v1_state_proto_init() {
 	}
 	file_pontoon_meta_v1_anomaly_proto_init()
 	file_pontoon_meta_v1_refusal_proto_init()
+	file_pontoon_meta_v1_state_proto_msgTypes[14].OneofWrappers = []any{}
 	file_pontoon_meta_v1_state_proto_msgTypes[21].OneofWrappers = []any{
 		(*Object_Uploading)(nil),
 		(*Object_Live)(nil),
