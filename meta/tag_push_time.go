@@ -24,6 +24,8 @@ const (
 	HeaderPushedWritable = "Pontoon-Pushed-Writable"
 	// HeaderJob marks the requests of a mirror or an import. They do not count as pulls.
 	HeaderJob = "Pontoon-Job"
+	// HeaderPullOnly marks the requests of a pull-through cache. They do not get the exemptions of callers who may push.
+	HeaderPullOnly = "Pontoon-Pull-Only"
 
 	// unknownWriteTime is the value of HeaderWritten from a sender that does not know the time.
 	unknownWriteTime = 1

@@ -61,7 +61,8 @@ func (c *call) withChallenge(err error) error {
 // mayPush reports whether the caller may push to the repository, whatever the token's scope. Clients check for existing
 // content with a pull token before they push (GC-8).
 func (c *call) mayPush() bool {
-	return !c.pullOnly && c.Access.Allows(c.identity, policy.Access{Repository: c.name, Verb: policy.Push})
+	pullOnly := c.pullOnly || len(c.r.Header[meta.HeaderPullOnly]) > 0
+	return !pullOnly && c.Access.Allows(c.identity, policy.Access{Repository: c.name, Verb: policy.Push})
 }
 
 // checkPlaceholder rejects a placeholder image pushed over a tag that the caller may not delete. When a DELETE fails,

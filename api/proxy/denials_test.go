@@ -76,3 +76,19 @@ func TestRevalidationAndEvictionDoNotUseUpAPullLimit(t *testing.T) {
 		w.equal("downloads", w.up.Count(http.MethodGet, "/manifests/"), 1)
 	}, func(w *testCluster) { w.up = remotetest.New(remotetest.Options{PullLimit: 100}) })
 }
+
+func TestACacheWaivesTheExemptionOfPushers(t *testing.T) {
+	run(t, func(w *testCluster) {
+		w.up.Fail(http.MethodHead, "/manifests/", 0, asPontoon)
+		w.nodes[0].pull("v1", w.up.AddImage("app", "v1"))
+		w.up.Fail(http.MethodGet, "/manifests/", 0, func(rw http.ResponseWriter, r *http.Request, next http.Handler) {
+			if r.Header.Get("Pontoon-Pull-Only") == "" {
+				next.ServeHTTP(rw, r)
+				return
+			}
+			denyAsPontoon(rw, r, next)
+		})
+		time.Sleep(fresh)
+		w.nodes[0].want(403, http.MethodGet, v1)
+	})
+}

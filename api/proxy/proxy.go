@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"net/http"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -165,6 +166,7 @@ func (p *Proxy) newLister(ctx context.Context, from *meta.Proxied) (*fetcher, er
 		p.recordHealth(ctx, from.Proxy, err)
 		return nil, unavailable(from, "cannot be contacted: `pontoon cache list` shows why")
 	}
+	client = client.With(http.Header{meta.HeaderPullOnly: {"true"}})
 	return &fetcher{p, from, client, p.pusher.Into(from.Repository, systemCaller()), known}, nil
 }
 
