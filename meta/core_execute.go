@@ -94,7 +94,7 @@ func (v *View) Try(commands ...*metav1.Command) (result *metav1.Result, err erro
 // try is like Try, and also returns the transaction that holds the writes.
 func (v *View) try(commands []*metav1.Command) (t *txn, result *metav1.Result, err error) {
 	t = &txn{}
-	t.dryRun = true
+	t.dryRun, t.merging = true, v.merging
 	t.buf = writeBuffer{base: v.snap, writes: map[string]write{}}
 	if draft, ok := v.src.(*writeBuffer); ok {
 		t.buf.earlier = draft.earlier

@@ -9,6 +9,7 @@ import (
 
 	"github.com/pontoon-registry/pontoon/meta/kv"
 	"github.com/pontoon-registry/pontoon/proto/compat"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
 // rowSource is where rows are read from: a store snapshot, or the pending writes of Apply.
@@ -55,6 +56,8 @@ type rows struct {
 	// cache serves lookup with the rows at cacheIndex. It is nil except in Views.
 	cache      *rowCache
 	cacheIndex uint64
+	// merging holds the signature lists of View.TryMerged. It is always nil in Apply.
+	merging []*metav1.TagValue
 }
 
 // read decodes the row at key into m, and reports whether the row exists.

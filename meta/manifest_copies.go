@@ -53,7 +53,7 @@ func (t *txn) pushedCopy(c *metav1.PutManifest, m manifestRefs, old *metav1.Mani
 		if old != nil {
 			return cmp.Or(old.GetCopy(), CopyOf(old))
 		}
-		return &metav1.ManifestCopy{External: true}
+		return t.externalCopy(c)
 	}
 	if len(old.GetCopy().GetLayers()) > 0 {
 		return old.GetCopy()
@@ -75,6 +75,21 @@ func (t *txn) pushedCopy(c *metav1.PutManifest, m manifestRefs, old *metav1.Mani
 		}
 	}
 	return nil
+}
+
+// externalCopy describes a new manifest from a mirror, an import or a merge. Layers that clients have added to its cosign tag stay theirs.
+func (t *txn) externalCopy(c *metav1.PutManifest) *metav1.ManifestCopy {
+	if t.system.GetVersion() < versionOfScaling || len(c.GetTags()) != 1 || !IsSignatureList(c.GetTags()[0]) {
+		return &metav1.ManifestCopy{External: true}
+	}
+	previous := t.manifest(c.GetRepository(), Digest(t.tag(c.GetRepository(), c.GetTags()[0]).GetDigest()))
+	before, layers := CopyOf(previous), slices.Concat(c.GetBlobs(), c.GetOptionalBlobs())
+	out := &metav1.ManifestCopy{External: true}
+	if previous != nil && (before == nil || len(before.GetLayers()) > 0) {
+		own := withoutHashes(previous.GetBlobs(), before.GetLayers())
+		out.Layers = withoutHashes(layers, own)
+	}
+	return out
 }
 
 // recordCopy sets row.Copy. A client that pushes a copied attachment again becomes its author, and an event notifies the

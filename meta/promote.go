@@ -78,7 +78,7 @@ type Promoted struct {
 	Before Digest
 	// Manifests and AttachedTags count the manifests and fallback tags that the target lacks.
 	Manifests, AttachedTags int32
-	// Diverged holds the source's signature lists that must be merged into the target's before the first step.
+	// Diverged holds the source's signature lists that must be merged into the target's before the last step.
 	Diverged []*metav1.TagValue
 }
 
@@ -102,6 +102,11 @@ func (p Promotion) Plan(v *View) (Promoted, error) {
 		if v.manifest(p.Repository, d) == nil {
 			planner.Manifests++
 		}
+	}
+	if len(planner.Diverged) > 0 && planner.Manifests > 0 { // a merged list is verified in the target, which needs the image for that
+		last := len(planner.Steps) - 1
+		untagged := &metav1.PromoteContent{Repository: p.Repository, From: p.From, Manifests: planner.Steps[last].GetManifests()}
+		planner.Steps = slices.Insert(planner.Steps, last, untagged)
 	}
 	return planner.Promoted, cmp.Or(v.err, planner.err)
 }

@@ -289,8 +289,9 @@ func (ev *evaluator) evaluateSigner(s *metav1.Signer, info *signatureInfo) signe
 			return outdated(judgement, ev.now)
 		})
 		for _, judgement := range allJudgements(verdict) {
+			list := Digest(judgement.GetManifest())
 			if !bytes.Equal(judgement.GetSigner(), s.GetId()) ||
-				!ev.isAttachedTo(ev.repository, info.digest, Digest(judgement.GetManifest())) {
+				(!ev.isAttachedTo(ev.repository, info.digest, list) && !slices.Contains(ev.listsToMerge(info.digest), list)) {
 				continue
 			}
 			switch revocation := ev.signatureRevoked(judgement); {
@@ -305,6 +306,7 @@ func (ev *evaluator) evaluateSigner(s *metav1.Signer, info *signatureInfo) signe
 	}
 	if !info.listed {
 		info.signatures, info.cut = ev.signatures(ev.repository, info.digest)
+		info.signatures = append(info.signatures, ev.listsToMerge(info.digest)...)
 		info.listed = true
 	}
 	switch result := ev.findUnverified(s, info, stale); {

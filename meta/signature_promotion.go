@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"errors"
 	"slices"
+	"strings"
 
 	"google.golang.org/protobuf/proto"
 
@@ -33,6 +34,24 @@ func (ev *evaluator) targetProject(s *metav1.Signer) string {
 		return project
 	}
 	return ""
+}
+
+// TryMerged is like Try for the steps of a promotion. Policies also accept the signatures in diverged, as they will after the merge.
+func (v *View) TryMerged(diverged []*metav1.TagValue, steps ...*metav1.Command) error {
+	v.merging = diverged
+	_, err := v.Try(steps...)
+	v.merging = nil
+	return err
+}
+
+// listsToMerge returns the source's signature list of an image, if TryMerged has it.
+func (ev *evaluator) listsToMerge(d Digest) []Digest {
+	for _, list := range ev.merging {
+		if strings.HasSuffix(list.GetTag(), ".sig") && SubjectOfTag(list.GetTag()) == d {
+			return []Digest{Digest(list.GetDigest())}
+		}
+	}
+	return nil
 }
 
 // NeedsRequest reports whether err is a KIND_PENDING error from a View that waits for a verification which never runs in

@@ -38,9 +38,10 @@ func parseSignatureList(body []byte) (l signatureList) {
 	return l
 }
 
-// hashDescriptor identifies a descriptor, including the annotations, in which cosign stores the signature. It ignores spacing and
-// the order of keys, unless the descriptor is too large to decode.
-func hashDescriptor(encoded []byte) []byte {
+// hashDescriptor identifies a descriptor, including the annotations, in which cosign stores the signature. It ignores the spacing and
+// escaping that a merge changes. It also ignores the order of keys, unless the descriptor is too large to decode.
+func hashDescriptor(descriptor json.RawMessage) []byte {
+	encoded, _ := json.Marshal(descriptor) // it was decoded, so it is valid
 	var fields jsonObject
 	var annotations map[string]string
 	if len(encoded) <= MaxInlineBody && json.Unmarshal(encoded, &fields) == nil {
@@ -65,6 +66,14 @@ func missingHashes(present, wanted [][]byte) (missing []int) {
 		}
 	}
 	return missing
+}
+
+// withoutHashes returns the hashes in all that are not in removed.
+func withoutHashes(all, removed [][]byte) (rest [][]byte) {
+	for _, i := range missingHashes(removed, all) {
+		rest = append(rest, all[i])
+	}
+	return rest
 }
 
 // SignatureHashes returns PutManifest.signature_hashes for a large manifest that is pushed with the given tags.

@@ -23,3 +23,16 @@ func TestSignaturesAreMergedWithoutDecodingUnknownFields(t *testing.T) {
 		}
 	}
 }
+
+func TestASecondMergeOfSignaturesAddsNothing(t *testing.T) {
+	for _, field := range []string{`"urls": [ "a" ]`, `"urls":["a&b"]`, `"data": "` + strings.Repeat("a", MaxInlineBody) + `"`} {
+		source := []byte(`{"layers":[{"digest":"b",` + field + `}]}`)
+		first, err := MergeSignatures([]byte(`{"layers":[{"digest":"a"}]}`), source)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if second, err := MergeSignatures(first.Manifest, source); err != nil || !second.InTarget {
+			t.Errorf("the entry with %.20s was added again: %v", field, err)
+		}
+	}
+}

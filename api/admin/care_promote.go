@@ -41,32 +41,21 @@ func (c careService) Promote(ctx context.Context, req *adminv1.PromoteRequest) (
 		if err := cmp.Or(v.checkNotHostname(p.Repository), checkOverwrite(req, plan.Before, p.Digest)); err != nil {
 			return err
 		}
-		_, err = v.try(ctx, promoteCommands(plan.Steps[:min(len(plan.Steps), maxPreviewSteps)])...)
-		if len(plan.Diverged) > 0 && meta.NounOf(err) == metav1.Noun_NOUN_VERDICT { // the last step evaluates the merged signatures
-			if req.GetPreview() {
-				warnings = append(warnings, "the promotion fails unless the merged signatures resolve this: "+err.Error())
-			}
-			return nil
-		}
-		if meta.KindOf(err) == metav1.Kind_KIND_PENDING && !req.GetPreview() { // the last step waits for signature verification
-			return nil
-		}
-		return err
+		return tryPromotion(ctx, v.View, plan, 0)
 	})
-	steps, throttle := promoteCommands(plan.Steps), c.throttle(ctx)
-	if meta.NeedsRequest(err) { // only a preview returns KIND_PENDING here
-		err = c.previews.Until(ctx, c.ledger, err, func(v *meta.View) error {
-			_, err := callerView{View: v}.try(ctx, steps[:min(len(steps), maxPreviewSteps)]...)
-			return err
-		})
+	switch pending := meta.KindOf(err) == metav1.Kind_KIND_PENDING; {
+	case pending && !req.GetPreview() && len(plan.Diverged) == 0: // the last step waits for signature verification
+		err = nil
+	case pending && !req.GetPreview(), meta.NeedsRequest(err):
+		err = c.previews.Until(ctx, c.ledger, err, func(v *meta.View) error { return tryPromotion(ctx, v, plan, 0) })
 	}
-	for _, list := range plan.Diverged {
-		if err == nil && !req.GetPreview() {
-			err = c.merger.merge(ctx, p.Repository, list.GetTag(), p.From, meta.Digest(list.GetDigest()))
-		}
-	}
+	steps, throttle := promoteCommands(ctx, plan.Steps), c.throttle(ctx)
 	for i := 0; i < len(steps) && err == nil && !req.GetPreview(); i++ {
-		if err = throttle(); err == nil {
+		err = throttle()
+		if err == nil && i == len(steps)-1 && len(plan.Diverged) > 0 {
+			err = c.mergeIfAdmitted(ctx, p, plan)
+		}
+		if err == nil {
 			_, err = propose(ctx, c.ledger, steps[i])
 		}
 	}
@@ -81,6 +70,26 @@ func (c careService) Promote(ctx context.Context, req *adminv1.PromoteRequest) (
 		out.Warnings = append(warnings, promotionWarnings(ctx, c.ledger, p)...)
 	}
 	return out, err
+}
+
+// tryPromotion evaluates up to maxPreviewSteps steps, starting with the step first.
+func tryPromotion(ctx context.Context, v *meta.View, plan meta.Promoted, first int) error {
+	steps := plan.Steps[first:min(len(plan.Steps), first+maxPreviewSteps)]
+	frozen := callerView{View: v}.checkNotFrozen(steps[0].GetRepository())
+	return cmp.Or(frozen, v.TryMerged(plan.Diverged, promoteCommands(ctx, steps)...))
+}
+
+// mergeIfAdmitted merges the diverged signature lists if the last step would then pass. Tag protection may make a merge permanent.
+func (c careService) mergeIfAdmitted(ctx context.Context, p meta.Promotion, plan meta.Promoted) error {
+	check := func(v *meta.View) error { return tryPromotion(ctx, v, plan, len(plan.Steps)-1) }
+	err := c.ledger.View(ctx, meta.Read{}, check)
+	if meta.KindOf(err) == metav1.Kind_KIND_PENDING {
+		err = c.previews.Until(ctx, c.ledger, err, check)
+	}
+	for i := 0; i < len(plan.Diverged) && err == nil; i++ {
+		err = c.merger.merge(ctx, p.Repository, plan.Diverged[i].GetTag(), p.From, meta.Digest(plan.Diverged[i].GetDigest()))
+	}
+	return err
 }
 
 // checkOverwrite rejects a promotion that would overwrite an image that the caller has not confirmed. If the tag is pushed after
@@ -162,9 +171,9 @@ func (v callerView) resolve(repository, reference string) (meta.Digest, error) {
 	return meta.Digest(row.GetDigest()), cmp.Or(meta.ParseTag(reference), err)
 }
 
-func promoteCommands(steps []*metav1.PromoteContent) (out []*metav1.Command) {
+func promoteCommands(ctx context.Context, steps []*metav1.PromoteContent) (out []*metav1.Command) {
 	for _, step := range steps {
-		out = append(out, &metav1.Command{Kind: &metav1.Command_PromoteContent{PromoteContent: step}})
+		out = append(out, &metav1.Command{Envelope: envelope(ctx), Kind: &metav1.Command_PromoteContent{PromoteContent: step}})
 	}
 	return out
 }

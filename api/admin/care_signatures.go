@@ -44,7 +44,9 @@ func (s signatureMerger) merge(ctx context.Context, repository, tag, from string
 	if err != nil || union.InTarget {
 		return err
 	}
-	repo := s.pusher.Into(repository, push.Caller{Envelope: envelope(ctx)})
+	by := envelope(ctx)
+	by.UserAgent = "pontoon" // marks the added entries as copies, so that a VEX statement does not gain the caller's trust
+	repo := s.pusher.Into(repository, push.Caller{Envelope: by})
 	for _, blob := range source.Blobs {
 		if _, err := repo.Mount(ctx, blob, from); err != nil { // the push reports a blob that was not mounted
 			return err
