@@ -30,8 +30,11 @@ func (p *pair) planSignatures(ctx context.Context, r route, tag string, from, to
 		return nil, nil
 	case !isList, to.digest == hiddenDigest:
 		return nil, errNotOverwritten
-	case p.local.m.complete.has(key):
-		return nil, errHasSignatures
+	}
+	if blobs := p.local.m.complete.get(key); blobs != nil {
+		if err := p.keepIfIntact(ctx, r, blobs); err != nil {
+			return nil, err
+		}
 	}
 	source, err := p.readList(ctx, r, from.digest)
 	if err != nil {
@@ -51,11 +54,27 @@ func (p *pair) planSignatures(ctx context.Context, r route, tag string, from, to
 	case replaceable && key.replaces && p.local.snapshot == nil: // only the order differs, and both sides converge on one
 		return nil, nil
 	case union.InTarget:
+		facts, _, err := meta.ParseCopiedManifest(target.MediaType, target.Body)
+		if err != nil {
+			return nil, err
+		}
 		key.replaces = key.replaces && !replaceable
-		p.local.m.complete.add(key)
-		return nil, errHasSignatures
+		p.local.m.complete.add(key, facts.Blobs)
+		if err := p.keepIfIntact(ctx, r, facts.Blobs); err != nil {
+			return nil, err
+		}
 	}
 	return &union, nil
+}
+
+// keepIfIntact returns errHasSignatures if the target has all blobs of its list, and nil if the list must be written again.
+func (p *pair) keepIfIntact(ctx context.Context, r route, blobs []meta.Digest) error {
+	for _, d := range blobs {
+		if has, err := (copyTarget{p.target, p}).HasBlob(ctx, r.to, d); !has || err != nil {
+			return err
+		}
+	}
+	return errHasSignatures
 }
 
 // readList reads a manifest of either side. It prefers this cluster, because Docker Hub counts every manifest download.
@@ -96,7 +115,11 @@ func (t copyTarget) putSignatures(ctx context.Context, r route, tag string, m tr
 	if err != nil {
 		return err
 	}
-	err = t.setTag(ctx, r.to, tag, m, to, t.p.targetProvenance(r, from), from.pushed)
+	written := t.p.targetProvenance(r, from)
+	if union != nil && from.written != nil { // the other Pontoon does not have this value, so a rule may copy it back
+		written.Source = ""
+	}
+	err = t.setTag(ctx, r.to, tag, m, to, written, from.pushed)
 	if errors.Is(err, errMoved) {
 		return errSignedMeanwhile
 	}
@@ -129,25 +152,27 @@ type comparison struct {
 	replaces bool
 }
 
-// completeLists remembers the targets that have all signatures of their source. Merged lists keep different digests, and a run
-// must not download them again.
+// completeLists remembers the blobs of the targets that have all signatures of their source. Merged lists keep different digests,
+// and a run must not download them again.
 type completeLists struct {
-	mu  sync.Mutex // guards all
-	all map[comparison]bool
+	mu    sync.Mutex // guards the fields below
+	all   map[comparison][]meta.Digest
+	blobs int
 }
 
-func (c *completeLists) has(key comparison) bool {
+func (c *completeLists) get(key comparison) []meta.Digest {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.all[key]
 }
 
-func (c *completeLists) add(key comparison) {
-	const limit = 50_000
+func (c *completeLists) add(key comparison, blobs []meta.Digest) {
+	const limit = 150_000
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.all == nil || len(c.all) >= limit {
-		c.all = map[comparison]bool{}
+	if c.all == nil || c.blobs >= limit {
+		c.all, c.blobs = map[comparison][]meta.Digest{}, 0
 	}
-	c.all[key] = true
+	c.all[key] = blobs
+	c.blobs += len(blobs)
 }

@@ -2,6 +2,7 @@ package mirror
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"strings"
 
@@ -12,6 +13,9 @@ import (
 // This file detects that a rule no longer sees its source (MIRROR-11).
 
 const noMatches = "no repository or tag at the source matches the rule: check its patterns and the permissions of the remote's login"
+
+var errHidden = errors.New("the source has deleted or hides this repository: check the permissions of the remote's login, " +
+	"narrow the rule, or rename or delete the copy")
 
 func matchedTags(n *metav1.MirrorCount) int64 { return n.GetSame() + n.GetCopied() + n.GetKept() }
 
@@ -35,19 +39,32 @@ func stoppedMatching(v *meta.View, row *metav1.Mirror) bool {
 // omits the repositories that the login may not read, so only a request for their tags distinguishes a denial from a deletion.
 func (p *pair) pulledUnlisted(ctx context.Context, listed []string) (names []string, _ error) {
 	for name, err := range p.local.catalog(ctx) {
+		var pulled bool
 		if _, found := slices.BinarySearch(listed, name); err == nil && !found {
-			err = p.local.view(ctx, func(v *meta.View) error {
-				source := p.sourceID(p.route(name))
-				tags, _, err := v.Tags(name, "", pageSize)
-				if slices.ContainsFunc(tags, func(t meta.TagItem) bool { return t.GetProvenance().GetSource() == source }) {
-					names = append(names, name)
-				}
-				return ignoreNotFound(err)
-			})
+			pulled, err = p.hasPulled(ctx, p.route(name))
 		}
 		if err != nil {
 			return nil, err
 		}
+		if pulled {
+			names = append(names, name)
+		}
 	}
 	return names, nil
+}
+
+// hasPulled reports whether a local repository has a tag from the rule's source.
+func (p *pair) hasPulled(ctx context.Context, r route) (pulled bool, err error) {
+	for after, more := "", true; more && !pulled && err == nil; {
+		err = p.local.view(ctx, func(v *meta.View) (err error) {
+			var tags []meta.TagItem
+			tags, more, err = v.Tags(r.local, after, pageSize)
+			for _, tag := range tags {
+				after = tag.Name
+				pulled = pulled || tag.GetProvenance().GetSource() == p.sourceID(r)
+			}
+			return err
+		})
+	}
+	return pulled, ignoreNotFound(err)
 }

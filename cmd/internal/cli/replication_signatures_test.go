@@ -100,6 +100,10 @@ func TestPullMirrorReportsARepositoryThatTheCatalogHides(t *testing.T) {
 		w.wantContains(w.advice(), "failed tags (1)")
 		allow()
 		w.remote.Fail("", "/v2/b/", 0, remotetest.Status(404))
+		w.wantFailure("verify team/in", "team/b", "deleted or hides")
+		w.wantFailure("run team/in")
+		w.wantEqual(w.tag("team/b", "v1") != "", true)
+		w.remove("team/b", "v1")
 		w.wantOutput("run team/in")
 		w.wantOutput("verify team/in")
 	})
@@ -131,6 +135,10 @@ func TestMirrorThatStopsMatchingIsFailingUnderANewLeader(t *testing.T) {
 
 func TestPromotionMergesSignatures(t *testing.T) {
 	withMirrorRig(t, plainRegistry, func(w *mirrorRig) {
+		w.registry = w.clientOf(http.HandlerFunc(func(rw http.ResponseWriter, r *http.Request) {
+			r.Header.Set("User-Agent", "cosign") // pushes by Pontoon's own client are copies
+			w.v2.ServeHTTP(rw, r)
+		}))
 		w.do(allTagsImmutable)
 		tag := signatureTag(w.push("team/dev:v1", "image"))
 		w.push("team/dev:"+tag, "ci")
@@ -139,21 +147,28 @@ func TestPromotionMergesSignatures(t *testing.T) {
 		w.must(err)
 		w.wantSignatures("team/prod", tag, "ci review")
 		w.wantSignatures("team/dev", tag, "ci")
+		v := w.State().View()
+		defer v.Close()
+		merged, err := v.Manifest("team/prod", metaDigest(w.tag("team/prod", tag)))
+		w.must(err)
+		for word, copied := range map[string]bool{"ci": true, "review": false} { // decides which VEX statements are trusted
+			isWord := func(layer []byte) bool { return meta.Digest(layer) == metaDigest(digest.FromString(word)) }
+			w.wantEqual(slices.ContainsFunc(meta.CopyOf(merged).GetLayers(), isWord), copied)
+		}
 	})
 }
 
-func TestPromotionEvaluatesPoliciesAfterTheMerge(t *testing.T) {
+func TestPromotionThatIsDeniedMergesNothing(t *testing.T) {
 	withEachProdPolicy(t, func(w *mirrorRig) {
 		im := w.push("team/dev:v1", "image")
 		w.storeScanReport("team/dev", im, `add {id: "CVE-1" severity: SEVERITY_HIGH}`)
 		w.push("team/dev:"+signatureTag(im), "ci")
 		w.push("team/app:"+signatureTag(im), "review")
 		_, err := w.command("promote team/dev:v1 team/app:prod --dry-run")
-		w.must(err)
-		w.wantSignatures("team/app", signatureTag(im), "review")
+		w.wantContains(fmt.Sprint(err), "CVE-1")
 		_, err = w.command("promote team/dev:v1 team/app:prod")
 		w.wantContains(fmt.Sprint(err), "CVE-1")
-		w.wantSignatures("team/app", signatureTag(im), "ci review")
+		w.wantSignatures("team/app", signatureTag(im), "review")
 		w.wantEqual(w.tag("team/app", "prod"), "")
 	})
 }
@@ -200,5 +215,80 @@ func TestProtectionAcceptsNewSignaturesAfterADeletionAndInLargeLists(t *testing.
 			w.wantEqual(sign(signers), nil)
 		}
 		w.wantContains(fmt.Sprint(sign("abd")), "holds signatures")
+	})
+}
+
+func TestPullMirrorAcceptsADeletionAtAPontoon(t *testing.T) {
+	withMirrorRig(t, plainRegistry, func(w *mirrorRig) {
+		source := newMirrorRig(w.t, plainRegistry, 0)
+		source.push("a:v1", "a")
+		source.push("b:v1", "b")
+		w.setRemote(source.v2)
+		w.wantOutput("create team/in far:** team/**")
+		w.wantOutput("run team/in")
+		source.do(`delete_repository {repository: "b" limit: 1000}`)
+		w.setRemote(source.v2) // the new client has not recognized the product yet
+		w.wantOutput("run team/in")
+		w.wantOutput("verify team/in")
+	})
+}
+
+func TestMirrorVerifiesAndRepairsTheBlobsOfMergedSignatures(t *testing.T) {
+	withMirrorRig(t, plainRegistry, func(w *mirrorRig) {
+		tag := signatureTag(w.push("team/app:v1", "image"))
+		w.push("team/app:"+tag, "vendor")
+		w.remote.AddImage("app", tag, []byte("company"))
+		w.wantOutput("create team/out team/app far:app")
+		w.wantOutput("run team/out")
+		merged, err := w.client.GetManifest(w.t.Context(), "app", tag)
+		w.must(err)
+		var list v1.Manifest
+		w.must(json.Unmarshal(merged.Body, &list))
+		for _, lost := range []digest.Digest{digest.FromString("vendor"), list.Config.Digest} {
+			w.remote.Remove("app", lost.String())
+			w.wantFailure("verify team/out", "incomplete")
+			w.wantOutput("run team/out")
+			w.wantOutput("verify team/out")
+		}
+	})
+}
+
+func TestPromotionMergesOnlyIfTheSignaturesMeetThePolicy(t *testing.T) {
+	for result, want := range map[string]string{"VALID": "ci review", "UNTRUSTED": "review"} {
+		withMirrorRig(t, plainRegistry, func(w *mirrorRig) {
+			w.do(`set_verdict_policy {policy {signers {name: "ci" key {pem: "key"}} requirements {name: "r" repositories: "team/prod" signers: "ci"}}}`)
+			id := meta.SignerID(&metav1.Signer{Name: "ci", Kind: &metav1.Signer_Key{Key: &metav1.KeySigner{Pem: "key"}}})
+			im := w.push("team/dev:v1", "image")
+			w.push("team/dev:"+signatureTag(im), "ci")
+			w.push("team/prod:"+signatureTag(im), "review")
+			done := make(chan error)
+			go func() {
+				_, err := w.command("promote team/dev:v1 team/prod:v1")
+				done <- err
+			}()
+			for _, repository := range []string{"team/dev", "team/prod"} {
+				time.Sleep(5 * time.Second)
+				list := metaDigest(w.tag(repository, signatureTag(im))).Bytes()
+				w.do(`put_verdict {repository: %q digest: "%s" verdict {seen: "%s" signers: "%s"
+					judgements {manifest: "%[3]s" signer: "%[4]s" result: SIGNATURE_RESULT_%[5]s}}}`,
+					repository, escapeBytes(metaDigest(im.Digest).Bytes()), escapeBytes(list), escapeBytes(id), result)
+			}
+			if err := <-done; (err == nil) != (result == "VALID") {
+				w.t.Errorf("%s: got %v", result, err)
+			}
+			w.wantSignatures("team/prod", signatureTag(im), want)
+		})
+	}
+}
+
+func TestPolicyDeniesAPusherThatOnlyPulls(t *testing.T) {
+	withMirrorRig(t, plainRegistry, func(w *mirrorRig) {
+		w.push("team/app:v1", "image")
+		w.do(`set_verdict_policy {policy {signers {name: "ci" key {pem: "key"}}
+			requirements {name: "r" repositories: "**" signers: "ci" refuse_pulls: true}}}`)
+		_, err := w.registry.GetManifest(w.t.Context(), "team/app", "v1")
+		w.must(err)
+		_, err = w.registry.With(http.Header{"Pontoon-Pull-Only": {"true"}}).GetManifest(w.t.Context(), "team/app", "v1")
+		w.wantContains(fmt.Sprint(err), "policy violation")
 	})
 }
