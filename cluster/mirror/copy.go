@@ -161,16 +161,11 @@ func (p *pair) tags(ctx context.Context, s side, repository string) (tags []stri
 }
 
 // sourceTags lists the source's tags. A missing repository counts as empty, unless the rule pulls it by name, which may
-// be misspelled, or has pulled it before from a registry that may respond to a denial with 404.
+// be misspelled.
 func (p *pair) sourceTags(ctx context.Context, r route) ([]string, error) {
 	tags, err := p.tags(ctx, p.source, r.from)
 	if p.rule.GetPull() && r.local == p.rule.GetRepositories() {
 		return tags, err
-	}
-	if p.rule.GetPull() && transfer.Absent(err) && !p.base.IsPontoon() {
-		if pulled, err := p.hasPulled(ctx, r); pulled || err != nil {
-			return nil, cmp.Or(err, errHidden)
-		}
 	}
 	return tags, ignoreNotFound(err)
 }

@@ -2,7 +2,6 @@ package mirror
 
 import (
 	"context"
-	"errors"
 	"slices"
 	"strings"
 
@@ -13,9 +12,6 @@ import (
 // This file detects that a rule no longer sees its source (MIRROR-11).
 
 const noMatches = "no repository or tag at the source matches the rule: check its patterns and the permissions of the remote's login"
-
-var errHidden = errors.New("the source has deleted or hides this repository: check the permissions of the remote's login, " +
-	"narrow the rule, or rename or delete the copy")
 
 func matchedTags(n *metav1.MirrorCount) int64 { return n.GetSame() + n.GetCopied() + n.GetKept() }
 

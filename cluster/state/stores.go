@@ -110,8 +110,8 @@ func Open(dataDir string, o kv.Options) (*Stores, error) {
 
 var errDamaged = errors.New("it is damaged")
 
-// ExplainDamage adds recovery instructions to an error that a corrupt file of an open store has caused. It does not change other
-// errors, nor that of a missing file, whose volume may only be unmounted.
+// ExplainDamage adds recovery instructions to an error that a corrupt file of an open store has caused. Other errors are unchanged.
+// A missing file is not damage, because its volume may only be unmounted.
 func ExplainDamage(err error) error {
 	if !kv.IsDamage(err) || errors.Is(err, errDamaged) || errors.Is(err, os.ErrNotExist) {
 		return err
