@@ -18,5 +18,4 @@ var excusedMethods = []methodExcuse{
 	{"LockService", "AcquireLock RenewLock ReleaseLock ListLocks", "make chaos checks locks against its own model"},
 	{"FeedService", "WatchEvents", "the model checks events through webhooks"},
 	{"ObjectSourceService", "GetObjectSources", "the model does not track which source manages an object"},
-	{"MirrorService", "VerifyMirror", "the model compares both sites itself"},
 }

@@ -93,6 +93,9 @@ func replayInThisProcess(t *testing.T) {
 
 // runSteps executes operations on new sites, until the first failure. log may be nil.
 func runSteps(ctx context.Context, ops []model.Op, log io.Writer) runResult {
+	if model.ChecksClaims(ops) {
+		return runClaims(ctx, ops, log)
+	}
 	config := siteConfig(ops)
 	config.Log = log
 	w, err := site.Open(ctx, config)

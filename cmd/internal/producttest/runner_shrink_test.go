@@ -11,7 +11,7 @@ import (
 func shrinkSteps(ops []model.Op, failure *runFailure, budget int, run func([]model.Op) *runFailure) ([]model.Op, *runFailure) {
 	ops = ops[:failure.Steps]
 	try := func(candidate []model.Op) {
-		if budget <= 0 || len(candidate) == len(ops) {
+		if budget <= 0 || len(candidate) == len(ops) || model.ChecksClaims(candidate) != model.ChecksClaims(ops) {
 			return
 		}
 		budget--

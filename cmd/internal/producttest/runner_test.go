@@ -66,7 +66,7 @@ func TestSeeds(t *testing.T) {
 	isFixed := *seedsFlag == "" && *durationFlag == 0
 	if !t.Failed() && (isFixed || s.seeds >= coverageSeeds) {
 		gaps := slices.Concat(kindGaps(s.accepted), pairGaps(model.Features(), s.pairs), methodGaps(adminMethods(), s.methods, excusedMethods))
-		for _, gap := range gaps {
+		for _, gap := range append(gaps, claimGaps(s.accepted)...) {
 			t.Error(gap)
 		}
 	}
@@ -84,7 +84,7 @@ func selectedSeeds(t *testing.T) iter.Seq[uint64] {
 		}
 	}
 	var seeds []uint64
-	for part := range strings.SplitSeq(cmp.Or(*seedsFlag, fixedSeeds), ",") {
+	for part := range strings.SplitSeq(cmp.Or(*seedsFlag, fixedSeeds+","+fixedClaimSeeds), ",") {
 		from, to, _ := strings.Cut(part, "-")
 		first, firstErr := strconv.ParseUint(from, 10, 63)
 		last, lastErr := strconv.ParseUint(cmp.Or(to, from), 10, 63)
@@ -166,6 +166,9 @@ func (s *seedSearch) add(seed uint64, r runResult) bool {
 	}
 	class := r.Failure.Class
 	s.failed[class] = append(s.failed[class], seed)
+	if len(s.failed[class]) > 1 {
+		s.t.Logf("seed %d also fails at step %d: %s", seed, r.Failure.Steps, r.Failure.Detail)
+	}
 	return len(s.failed[class]) == 1 && (!*firstFlag || len(s.failed) == 1)
 }
 
@@ -193,6 +196,10 @@ func (s *seedSearch) printSummary() {
 	table += "\ndrills, inflicted/not promised at first:"
 	for _, kind := range drillKinds() {
 		table += fmt.Sprintf("  %s %d/%d", kind, s.accepted[kind], s.rejected[kind])
+	}
+	table += "\nclaims, exercised/rejected:"
+	for _, name := range claimCases() {
+		table += fmt.Sprintf("  %s %d/%d", name, s.accepted[claimKey(name)], s.rejected[claimKey(name)])
 	}
 	s.t.Log(table)
 	s.t.Logf("%d pairs of features touched the same image; %d of %d admin methods were called",

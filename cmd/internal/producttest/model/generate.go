@@ -19,6 +19,9 @@ type Gen struct {
 
 // Generate returns the setup and the given number of further operations, for a random subset of the features. A drill may follow.
 func Generate(seed uint64, steps int) []Op {
+	if isClaimSeed(seed) {
+		return generateClaims(seed, steps)
+	}
 	w := New()
 	g := &Gen{Rand: rand.New(rand.NewPCG(seed, 0)), Site: w.Sites[0], seed: seed, enabled: map[string]bool{}}
 	share := pick(g, 25, 50, 75)
