@@ -349,6 +349,7 @@ func (t *txn) deleteManifest(c *metav1.DeleteManifest) (*metav1.Result, error) {
 // dropManifest deletes the rows of a manifest that has no tags.
 func (t *txn) dropManifest(repository string, d Digest, row *metav1.Manifest, graced bool) {
 	t.trash().holdIfClaimed(repository, d, row)
+	t.keepAdmitted(repository, d)
 	t.del(inRepository(nil, rangeManifest, repository, d))
 	t.del(inRepository(nil, rangePulls, repository, d))
 	t.deleteVerdict(repository, d)

@@ -207,6 +207,15 @@ func (t *change) recordEviction(repository string, members []Digest) {
 	}
 }
 
+// keepAdmitted records that a manifest which retention is deleting was cached before the minimum age was set. Otherwise the
+// next pull would start a wait, which undoing the deletion does not end.
+func (t *txn) keepAdmitted(repository string, d Digest) {
+	byRetention := t.cause.GetEnding() == metav1.Ending_ENDING_RETENTION
+	if byRetention && t.system.GetVersion() >= versionOfScaling && t.ages(repository).minAge > 0 && t.sighting(repository, d) == nil {
+		t.updateSighting(repository, d, func(row *metav1.ProxySighting) { row.Admitted = true })
+	}
+}
+
 // expireSighting is the cleanup task of a sighting.
 func (t *change) expireSighting(key []byte) {
 	repository, rest := cutName(key[1:])
