@@ -164,7 +164,7 @@ func (t *txn) deleteUntagged(c *metav1.DeleteUntagged) (*metav1.Result, error) {
 }
 
 // collectedWindow returns the longest trash window of a manifest's former tags and collected indexes, or that of the repository if it
-// had none. A tag that was emptied from the trash has no window, unless the manifest was pushed again afterwards.
+// had none. A tag that was emptied from the trash has no window, unless the manifest was deleted and pushed again.
 func (t trash) collectedWindow(repository string, row *metav1.Manifest, former []Value) int64 {
 	if len(former) == 0 && row.IndexWindow == nil {
 		return Window(t.tx.system, repository, "")

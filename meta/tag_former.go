@@ -25,7 +25,7 @@ func (g Guard) checkFormerTags(manifests ...Digest) error {
 		budget -= read
 		reason := "has had other tags"
 		switch {
-		case !complete || budget < 0:
+		case !complete && !isOwn, budget < 0:
 			tags, reason = []string{policy.AllTags}, "may have had other tags, and the repository's history is too long to check"
 		case !isOwn && !byOthers:
 			tags, reason = []string{policy.AllTags}, "was not pushed by you, and nobody else has tagged it"
@@ -51,7 +51,7 @@ func (g Guard) imageTags(start Digest, isOwn bool, former map[Digest][]Value, li
 			continue
 		}
 		seen[d] = true
-		values := slices.Clone(former[d])
+		values := slices.Concat(former[d], r.tagsInTrash(l, d))
 		for _, tag := range r.tagsOf(g.repository, d, maxWalk) {
 			values = append(values, Value{Tag: tag, FormerValue: r.valueOf(g.repository, r.tag(g.repository, tag))})
 		}
@@ -68,6 +68,17 @@ func (g Guard) imageTags(start Digest, isOwn bool, former map[Digest][]Value, li
 		manifests = append(manifests, slices.Concat(subject, r.parents(g.repository, d, maxWalk), r.heldParents(l, d))...)
 	}
 	return tags, byOthers, len(manifests)
+}
+
+// tagsInTrash returns the restorable values of tags that pointed to a manifest. Unlike formerTags, it finds them in a long history.
+func (r *rows) tagsInTrash(l Life, d Digest) (values []Value) {
+	r.claimants(l, d, func(v Value) bool {
+		if v.Tag != "" {
+			values = append(values, v)
+		}
+		return len(values) < maxWalk
+	})
+	return values
 }
 
 // DropPlatforms checks deleting the manifests in an index that neither a tag nor another index keeps.

@@ -197,7 +197,10 @@ func TestTaggingOrRestoringGivesNoRightToDelete(t *testing.T) {
 
 func TestTagLimitsFailClosedWithALongHistory(t *testing.T) {
 	f := newTrashFixture(t)
-	f.setTrash(&metav1.Trash{})
+	f.ids["robot"] = policy.Identity{Name: "robot:ci", Subject: "robot:ci", Method: "robot"}
+	own, released := f.putAsRobot("own", "dev-own"), f.putAsRobot("released", "dev-released")
+	f.putAsRobot("released", "release")
+	f.push("release")
 	promoted := f.put(t, app, "promoted", nil, "", "dev-0", "prod")
 	f.push("prod")
 	for i := range 502 {
@@ -205,4 +208,6 @@ func TestTagLimitsFailClosedWithALongHistory(t *testing.T) {
 	}
 	f.want("robot", "RemoveManifest", imageOf(promoted)+"}", "permission_denied", "too long to check", "an admin, or a maintainer")
 	f.remove(promoted, "")
+	f.want("robot", "RemoveManifest", imageOf(released)+"}", "permission_denied", "has had other tags")
+	f.want("robot", "RemoveManifest", imageOf(own)+"}", "heldUntil")
 }

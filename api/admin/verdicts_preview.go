@@ -104,10 +104,8 @@ func (p *pullPreview) addChangedRules(before callerView, after *meta.View) error
 	for _, project := range projects {
 		p.violations[project] = cmp.Or(p.violations[project], &adminv1.SetVerdictPolicyResponse{})
 	}
-	for _, name := range []string{p.rename.GetFrom(), p.rename.GetRepository()} {
-		if _, err := before.Repository(name); err == nil && before.RenameAffectsPulls(p.rename) { // the View retains a storage error
-			patterns = append(patterns, name)
-		}
+	if p.rename != nil && before.RenameAffectsPulls(p.rename) {
+		patterns = append(patterns, p.rename.GetFrom())
 	}
 	p.changed = patterns
 	p.patterns = slices.Compact(slices.Sorted(slices.Values(append(patterns, p.patterns...))))
