@@ -46,9 +46,15 @@ func (s *Site) agedRepo(name string) *agedRepo {
 	return &agedRepo{seen: map[string][]string{}, served: map[string]bool{}}
 }
 
-// mainSiteServes reports whether the main site has pushed content for a tag. The feature caches covers the failures of an upstream.
+// mainSiteServes reports whether the main site has pushed content for a tag. The feature caches covers the failures of an upstream,
+// and the claims cover its policies, which apply to a cache even if its login may push.
 func mainSiteServes(s *Site, op Op) bool {
 	upstream := s.world.Sites[0]
+	for _, rule := range upstream.Policies {
+		if rule.RefusePulls && match(rule.Repos, upstream.resolve(op.Repo)) {
+			return false
+		}
+	}
 	pull := s.world.predict(Op{Kind: "pull", User: Operator, Repo: op.Repo, Tag: op.Tag})
 	return !upstream.isCache(upstream.resolve(op.Repo)) && len(pull.failures) == 0
 }
