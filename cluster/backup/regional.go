@@ -8,6 +8,7 @@ import (
 	"iter"
 	"log/slog"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 
@@ -36,6 +37,8 @@ type Regional struct {
 
 	// missed is set when a write has failed in an available region.
 	missed atomic.Bool
+	// auditCopied is true if all audit segments of this node are known to be in a second region.
+	auditCopied atomic.Bool
 	// equal holds the regions that Run has made equal and that have been available since. It may be nil.
 	equal atomic.Pointer[[]Region]
 }
@@ -93,16 +96,26 @@ func (a *Regional) Put(ctx context.Context, name string, body []byte) error {
 			failed = errors.Join(failed, err)
 			continue
 		}
-		errs := a.callAll(ctx, regions[i+1:], func(ctx context.Context, r Region) error {
-			_, err := Copier{To: r.Archive}.putCopy(ctx, name, body)
-			return err
-		})
-		if len(errs) > 0 {
-			a.missed.Store(true)
+		if strings.HasPrefix(name, auditPrefix) {
+			a.putAuditCopies(ctx, r, regions[i+1:], name, body)
+		} else {
+			a.putCopies(ctx, regions[i+1:], name, body)
 		}
 		return nil
 	}
 	return cmp.Or(failed, errNoRegion)
+}
+
+// putCopies writes an object to further regions, and reports whether any of them has it.
+func (a *Regional) putCopies(ctx context.Context, regions []Region, name string, body []byte) bool {
+	errs := a.callAll(ctx, regions, func(ctx context.Context, r Region) error {
+		_, err := Copier{To: r.Archive}.putCopy(ctx, name, body)
+		return err
+	})
+	if len(errs) > 0 {
+		a.missed.Store(true)
+	}
+	return len(errs) < len(regions)
 }
 
 // Get implements blobs.Archive. It returns the nearest copy.

@@ -1,8 +1,10 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"path"
 	"slices"
 	"time"
 
@@ -52,6 +54,25 @@ func (a *Regional) Run(ctx context.Context, k *Keeper, keys crypt.Keys) error {
 		health.Done(ctx, err, due)
 	}
 	return nil
+}
+
+// putAuditCopies is like putCopies, but first gives a second region the earlier segments of this node. The leader does not notice
+// that a follower was cut off, so the loss of that follower's region would otherwise leave a gap in its audit log.
+func (a *Regional) putAuditCopies(ctx context.Context, from Region, others []Region, name string, body []byte) {
+	catchUp := func(to Region) bool {
+		err := a.call(ctx, to, func(ctx context.Context) error {
+			isEarlier := func(other string) bool { return other != name }
+			return Copier{From: from.Archive, To: to.Archive}.CopyMissing(ctx, path.Dir(name)+"/", isEarlier, nil)
+		})
+		if err != nil {
+			a.Logger.WarnContext(ctx, "failed to copy earlier audit records to another region", "error", err)
+		}
+		return err == nil
+	}
+	oldestFirst := slices.SortedFunc(slices.Values(others), func(x, y Region) int { return cmp.Compare(x.ID, y.ID) })
+	complete := a.auditCopied.Load() || slices.ContainsFunc(oldestFirst, catchUp) // A new store lacks the most.
+	copied := a.putCopies(ctx, others, name, body)
+	a.auditCopied.Store(complete && copied)
 }
 
 // Pending reports whether an available region may lack objects that another has. It is true unless Run is running.

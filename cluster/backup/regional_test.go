@@ -227,3 +227,23 @@ func TestACompleteListingNeedsEveryAvailableRegion(t *testing.T) {
 		}
 	}
 }
+
+func TestAFollowerThatWasCutOffLeavesNoGapInAnotherRegion(t *testing.T) {
+	for _, restarts := range []bool{false, true} {
+		withRegions(t, func(t *testing.T, f *regionalFixture) {
+			reachable := 3
+			available := func(ctx context.Context) []Region { return f.available(ctx)[:reachable] }
+			follower := &Regional{Logger: newTestLogger(), Available: available}
+			for i, regions := range []int{3, 1, 3} {
+				reachable = regions
+				if restarts {
+					follower = &Regional{Logger: newTestLogger(), Available: available}
+				}
+				f.check(follower.Put(t.Context(), fmt.Sprint(auditPrefix, "c0/follower/", i), []byte("records")))
+			}
+			if names := f.names(f.regions[1].store, auditPrefix); len(names) != 3 {
+				t.Errorf("restarts=%t: the second region has %v", restarts, names)
+			}
+		})
+	}
+}
