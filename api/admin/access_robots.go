@@ -168,6 +168,9 @@ func lifetimeOf(s meta.SecretItem) time.Duration {
 	if s.GetExpires() == 0 {
 		return 0
 	}
+	if s.GetExpires() < s.GetCreated().GetWallTime() { // It was imported after its expiry, so its lifetime is unknown.
+		return defaultTokenLifetime
+	}
 	return max(time.Second, time.Duration(s.GetExpires()-s.GetCreated().GetWallTime()).Round(time.Second))
 }
 
