@@ -142,13 +142,13 @@ func TestSelfContainedBackupSurvivesTheLossOfAllStores(t *testing.T) {
 	backup, old, encryption := filepath.Join(dir, "backup"), filepath.Join(dir, "old"), "backup:\n"+backupKeys(t, dir)
 	writeDistributionImage(t, old)
 	c := harness.NewCluster(t, bucket, harness.Options{InitialNodes: 1, NoBalancer: true, DrainDelay: "0s",
-		ExtraYAML: encryption + "stores: [{name: old, filesystem: {rootdirectory: " + old + "}}]\n"})
+		ExtraYAML: encryption + noAutomaticScrub + "stores: [{name: old, filesystem: {rootdirectory: " + old + "}}]\n"})
 	n, client := c.Nodes[0], harness.NewClient(c.Nodes[0].URL())
 	n.MustCLI("import", "in-place", "old")
 	first := client.PushTiny(t, "team/app", "v1")
 	expectSuccess(t, n, "copied 2,", "snapshot", "save", backup, "--layers")
 
-	n.MustCLI("storage", "verify") // The next check, which would mark the moved layer as lost, is now 30 s away.
+	n.MustCLI("storage", "verify")
 	second := client.PushTiny(t, "team/app", "version2")
 	stored := bucket.FileOfSize(t, len(second.Blob))
 	harness.Must(t, os.Rename(stored, stored+"-moved"))

@@ -10,7 +10,10 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
 )
 
-// noVerification is for tests that must find their own damage.
+// noAutomaticScrub is for tests that must find their own damage. The verification otherwise starts a scrub when it misses a layer.
+const noAutomaticScrub = "scrub: {enabled: false}\n"
+
+// noVerification also leaves the damage in a replica, which the verification repairs without a scrub.
 const noVerification = "backup: {verify: {enabled: false}}\n"
 
 func TestADamagedBackupInALockedReplicaIsFoundAndReplaced(t *testing.T) {
@@ -81,13 +84,15 @@ func TestADeletedBucketIsOneProblemThatNamesTheRefill(t *testing.T) {
 	n := d.Nodes[0]
 	pushLayer(t, n, "v1", 1000)
 	n.WaitForOutput("survives  loss of the bucket", "status")
+	b.Server.Kill() // A write in progress could create the directory again.
 	harness.Must(t, os.Rename(filepath.Join(b.Root, b.Name), filepath.Join(b.Root, "deleted")))
+	b.Restart()
 	n.WaitForOutput("store-identity", "status")
 	harness.Eventually(t, harness.SettleTimeout, "one problem names the refill", func() error {
-		out := n.MustCLI("status")
+		out, err := n.CLI("status") // It fails during an election.
 		isClear := strings.Contains(out, "#refill-an-emptied-store") && strings.Contains(out, "survives  loss of the bucket")
 		if strings.Count(out, "\nproblem") != 1 || !isClear {
-			return errors.New(out)
+			return errors.Join(err, errors.New(out))
 		}
 		return nil
 	})
@@ -105,6 +110,9 @@ func TestACorruptStateFileNamesTheRecovery(t *testing.T) {
 	for _, file := range filesBelow(t, filepath.Join(d.DataDir, n.Name, "state*/*.sst")) {
 		content, err := os.ReadFile(file)
 		harness.Must(t, err)
+		if len(content) == 0 { // The kill has interrupted a compaction.
+			continue
+		}
 		content[1]++
 		harness.Must(t, os.WriteFile(file, content, 0o600))
 	}

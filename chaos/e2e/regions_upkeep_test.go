@@ -79,13 +79,34 @@ func (c *regionalDirectories) push(n *harness.Node, tag string) (layer []byte, d
 	return layer, digest
 }
 
+// pushUnsampled pushes a layer between others, and waits for all copies. Every minute, each node looks for the three newest and the
+// three oldest layers in every store, and repairs a store that lacks one. No setting turns that off.
+func (c *regionalDirectories) pushUnsampled(n *harness.Node, tag string) (layer []byte, digest string) {
+	c.push(n, "older1") // An image has two blobs.
+	c.push(n, "older2")
+	layer, digest = c.push(n, tag)
+	c.push(n, "newer1")
+	c.push(n, "newer2")
+	for _, n := range c.Nodes {
+		n.WaitNonePending()
+	}
+	return layer, digest
+}
+
+// removeCopies removes every file with a layer's content from a region's store.
+func (c *regionalDirectories) removeCopies(region int, layer []byte) {
+	for file := c.fileOf(region, layer); file != ""; file = c.fileOf(region, layer) {
+		harness.Must(c.T, os.Remove(file))
+	}
+}
+
 var inAllRegions = [...]bool{true, true, true}
 
 func TestRegionalStoresAreRepairedAndCollected(t *testing.T) {
 	t.Parallel()
 	old := t.TempDir()
 	writeDistributionImage(t, old)
-	c := newRegionalDirectories(t, harness.NoBackupsConfig+"stores: [{name: old, filesystem: {rootdirectory: "+old+"}}]\n")
+	c := newRegionalDirectories(t, harness.NoBackupsConfig+noAutomaticScrub+"stores: [{name: old, filesystem: {rootdirectory: "+old+"}}]\n")
 	leader, far := c.Nodes[0], c.Nodes[2]
 	expectFailure(t, leader, "pontoon region declare-lost", "gc", "take-ownership", "--new-store", "--yes")
 	expectFailure(t, leader, "no replica", "storage", "swap", "--yes")
@@ -93,8 +114,7 @@ func TestRegionalStoresAreRepairedAndCollected(t *testing.T) {
 	leader.MustCLI("import", "migrate", "old", "--wait", "--yes")
 	c.await([]byte(`{"imported":true}`), inAllRegions, "region", "list")
 
-	layer, digest := c.push(far, "v1")
-	leader.WaitNonePending()
+	layer, digest := c.pushUnsampled(far, "v1")
 	harness.Must(t, os.Remove(c.fileOf(0, layer)))
 	harness.Must(t, os.WriteFile(c.fileOf(2, layer), bytes.ToUpper(layer), 0o600))
 	expectSuccess(t, leader, "queued for a new copy", "storage", "scrub", "--wait")
@@ -124,7 +144,7 @@ func TestRegionalStoresAreRepairedAndCollected(t *testing.T) {
 
 func TestBackupsAndTheAuditLogSurviveTheFirstRegion(t *testing.T) {
 	t.Parallel()
-	c := newRegionalDirectories(t, "audit: {rotate: 1s}\nbackup:\n"+backupKeys(t, t.TempDir()))
+	c := newRegionalDirectories(t, noAutomaticScrub+"audit: {rotate: 1s}\nbackup:\n"+backupKeys(t, t.TempDir()))
 	leader, survivor := c.Nodes[0], c.Nodes[2]
 	leader.WaitForOutput("valid", "backup", "verify", "latest")
 	leader.MustCLI("storage", "verify")
@@ -139,6 +159,7 @@ func TestBackupsAndTheAuditLogSurviveTheFirstRegion(t *testing.T) {
 		c.Stop(n)
 		c.Wipe(n)
 	}
+	c.removeCopies(2, layer) // A node may have replaced the copy; see pushUnsampled.
 
 	away := filepath.Join(t.TempDir(), "away")
 	harness.Must(t, os.Rename(c.roots[1], away))

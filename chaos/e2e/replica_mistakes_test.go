@@ -14,7 +14,8 @@ import (
 func startReplicated(t *testing.T) (n *harness.Node, primary, replica *harness.Bucket) {
 	t.Parallel()
 	primary, replica = harness.NewBucket(t), harness.NewBucket(t)
-	n = harness.NewCluster(t, primary, harness.Options{InitialNodes: 1, NoBalancer: true, ExtraYAML: harness.ReplicaYAML(replica)}).Nodes[0]
+	options := harness.Options{InitialNodes: 1, NoBalancer: true, ExtraYAML: noVerification + harness.ReplicaYAML(replica)}
+	n = harness.NewCluster(t, primary, options).Nodes[0]
 	pushLayer(t, n, "v1", 400_001)
 	n.MustCLI("storage", "status", "--wait", "50s")
 	return n, primary, replica

@@ -289,7 +289,7 @@ func flipBit(file string) error {
 func TestALostLayerIsHealedByTheNextPush(t *testing.T) {
 	t.Parallel()
 	b := harness.NewBucket(t)
-	d := harness.NewCluster(t, b, harness.Options{})
+	d := harness.NewCluster(t, b, harness.Options{ExtraYAML: noAutomaticScrub})
 	damage := map[string]func(string) error{
 		"deleted":   os.Remove,
 		"truncated": func(f string) error { return os.Truncate(f, 1000) },

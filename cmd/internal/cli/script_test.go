@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
@@ -78,6 +79,7 @@ func runScripts(t *testing.T, withS3OrMounts bool) {
 			"capture":    capture,
 			"push":       pushImage,
 			"pull":       pullImage,
+			"layer":      layerFile,
 			"ports":      ports,
 			"bucket":     bucket,
 			"totp":       totpCode,
@@ -200,6 +202,24 @@ func pullImage(ts *testscript.TestScript, neg bool, args []string) {
 	ctx, cancel := context.WithTimeout(context.Background(), scriptTimeout)
 	defer cancel()
 	expect(ts, neg, demo.NewClient().Pull(ctx, registryURL(ts), args[0], args[1], i))
+}
+
+// layerFile NAME DIR REPOSITORY TAG sets a variable to the file in a store that has the layer of an image that the script pushed.
+func layerFile(ts *testscript.TestScript, neg bool, args []string) {
+	if neg || len(args) != 4 {
+		ts.Fatalf("usage: layer NAME DIR REPOSITORY TAG")
+	}
+	layer := images(ts)[scriptImage{args[2], args[3]}].Layer
+	files, err := filepath.Glob(filepath.Join(ts.MkAbs(args[1]), "*/*/[^.]*"))
+	ts.Check(err)
+	for _, file := range files {
+		content, _ := os.ReadFile(file) // fails for a directory, or a file that was just deleted
+		if bytes.Equal(content, layer) {
+			ts.Setenv(args[0], file)
+			return
+		}
+	}
+	ts.Fatalf("%s lacks the layer of %s:%s", args[1], args[2], args[3])
 }
 
 func expect(ts *testscript.TestScript, neg bool, err error) {
