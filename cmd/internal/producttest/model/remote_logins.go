@@ -71,8 +71,20 @@ func createRemote(s *Site, p *Prediction, op Op) {
 	p.Commit = func(Result) { s.Remotes[op.Name] = op.Subject }
 }
 
+// selectedRemote returns the full name of the remote Name. An admin of only one project with such a remote can omit the project.
+func (s *Site) selectedRemote(op Op) string {
+	own := filter(keys(s.Remotes), func(name string) bool {
+		return name == projectOf(name)+"/"+op.Name && s.can(op.User, "administer", ownerOf(name))
+	})
+	if len(own) != 1 || s.can(op.User, "administer", "**") {
+		return op.Name
+	}
+	return own[0]
+}
+
 // changeRemote has the arguments of createRemote. Mode keep-password omits the password.
 func changeRemote(s *Site, p *Prediction, op Op) {
+	op.Name = s.selectedRemote(op)
 	s.manage(p, op, s.Remotes[op.Name] != "")
 	if op.Mode == "keep-password" && op.Subject != s.Remotes[op.Name] {
 		p.Refuse(RemotePassword, Refused)
@@ -81,6 +93,7 @@ func changeRemote(s *Site, p *Prediction, op Op) {
 }
 
 func deleteRemote(s *Site, p *Prediction, op Op) {
+	op.Name = s.selectedRemote(op)
 	used := s.usesRemote(op.Name)
 	s.manage(p, op, used || s.Remotes[op.Name] != "")
 	if used {
