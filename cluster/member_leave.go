@@ -33,6 +33,8 @@ type membership struct {
 	term    *leaderTerm
 	reader  *stateReader
 	removal *removal
+	// comparing is peerReport.Comparing.
+	comparing *atomic.Bool
 	// leaving is set during leave, when the removal is expected.
 	leaving atomic.Bool
 
@@ -275,7 +277,7 @@ func (m *membership) ranBefore(ctx context.Context, uptime time.Duration) bool {
 // Only a leader that confirms its leadership reports a removal: the caller may have joined under a newer leader, and a
 // reported removal is final.
 func (m *membership) checkRemoved(ctx context.Context, caller string) *clusterv1.MembershipResponse {
-	if m.roster.isOutdated() { // The caller may be a member in the newer state.
+	if m.comparing.Load() || m.roster.isOutdated() { // The caller may be a member in a newer state.
 		return &clusterv1.MembershipResponse{}
 	}
 	before, err := m.term.readIndex()

@@ -65,7 +65,7 @@ func (n *Node) assembleMembers(cfg *Config) {
 		leaders: n.leaders, health: n.health, fresh: n.fresh, phase: n.phase}
 	n.membership = &membership{began: time.Now(), id: n.id, cfg: cfg, dir: n.dir, raft: n.raft, roster: n.roster,
 		leaders: n.leaders, host: n.host, gossip: n.gossip, peers: n.peers, term: n.term, reader: n.reader,
-		removal: n.removal}
+		removal: n.removal, comparing: &n.reporter.comparing}
 	n.peerCheck = &peerCheck{cfg: cfg, log: n.log, dir: n.dir, roster: n.roster, peers: n.peers, reporter: n.reporter,
 		membership: n.membership, gossip: n.gossip, boots: n.boots, addresses: n.Addresses}
 	n.reports = &trustReports{id: n.id, log: n.log, raft: n.raft, roster: n.roster, peers: n.peers,

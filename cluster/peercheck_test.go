@@ -209,6 +209,27 @@ func TestQuorumOfOldCopiesDoesNotRejectTheMembers(t *testing.T) {
 	})
 }
 
+func TestQuorumOfOldCopiesDoesNotRemoveALaterMember(t *testing.T) {
+	withFleet(t, func(t testing.TB, f fleet) {
+		nodes := f.trio()
+		first, second := f.image(nodes[1]), f.image(nodes[2])
+		later := f.start(3, t.TempDir())
+		pushTag(t, later, "new")
+		f.halt(append(nodes, later)...)
+		for _, n := range []*testNode{f.start(1, first), f.start(2, second)} {
+			n.SetComparing(true)
+		}
+		f.settle()
+		later = f.start(3, dataOf(later))
+		f.settle()
+		select {
+		case <-later.ended:
+			t.Errorf("the member has stopped: %v", later.err)
+		default:
+		}
+	})
+}
+
 func TestGrownImageOfTheFirstNodeDoesNotRemoveTheMembers(t *testing.T) {
 	withFleet(t, func(t testing.TB, f fleet) {
 		first := f.start(0, t.TempDir(), withoutJoin)
