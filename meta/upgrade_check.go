@@ -38,6 +38,8 @@ var upgradeChecks = []struct {
 		"revoke under the new name, or delete the revocation"},
 	{versionOfScaling, (*View).strandedRevocations, "cannot move these revocations, whose repositories were deleted or renamed",
 		"revoke under the new name, and delete the old revocation"},
+	{versionOfScaling, (*View).rulesDeletingSomeTags, "denies these access rules the deletion of untagged images that others pushed " +
+		"or that had other tags", "remove the tag patterns from a rule that must delete any untagged image"},
 	{NewestVersion, (*View).storedOptions, "enables these options, which an older node stored and ignored",
 		"save the objects again without them"},
 }
@@ -141,6 +143,20 @@ func (v *View) anonymousAccessToDeny(int64) (access []string) {
 		access = append(access, prefix+pattern)
 	}
 	return access
+}
+
+// rulesDeletingSomeTags returns the access rules to which checkFormerTags would apply.
+func (v *View) rulesDeletingSomeTags(int64) (names []string) {
+	rules := slices.Clone(v.rules.Policy().GetRules())
+	for _, project := range v.rules.ProjectNames() {
+		rules = append(rules, v.rules.ProjectPolicy(project).GetRules()...)
+	}
+	for _, rule := range rules {
+		if len(rule.GetTags()) > 0 && policy.RoleHas(rule.GetRole(), policy.Delete) {
+			names = append(names, rule.GetName())
+		}
+	}
+	return names
 }
 
 // storedOptions returns the options in rules that are newer than the cluster version. See CheckOptions.
