@@ -82,6 +82,10 @@ func TestARecoveryDrillLeavesTheStoresToTheOriginal(t *testing.T) {
 	putBack()
 	d.start()
 	d.expectOwner("original")
+	d.expectRejected("if it was a drill, delete", "storage", "verify")
+	d.stop()
+	d.Wipe(d.n)
+	d.expectRejected("may lose the original's changes", "backup", "restore", "latest")
 }
 
 func TestPushesToAWaitingRecoveredClusterSurviveTheLossOfItsDisk(t *testing.T) {

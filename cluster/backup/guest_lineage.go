@@ -19,6 +19,9 @@ type Lineage struct {
 	// Undecided lists the IDs of the guests that have client changes and have not taken ownership, unless the selector makes a choice.
 	// Only an operator knows whether they were drills.
 	Undecided []string
+	// Diverged lists the IDs of the guests that may lack entries of the cluster's own backups, which end at the wall time OwnerEnd.
+	Diverged []string
+	OwnerEnd int64
 	// doubt is set if the snapshots may lack changes that the owner or a guest has backed up.
 	doubt error
 }
@@ -68,6 +71,12 @@ func ListLineage(ctx context.Context, archive blobs.Archive, sel Selector) (l Li
 	guests, err := readGuests(ctx, archive, stored, owner, near)
 	if err != nil {
 		return l, err
+	}
+	l.OwnerEnd = owner.WallTime
+	for _, g := range guests {
+		if !g.continues(owner) {
+			l.Diverged = append(l.Diverged, g.ClusterID)
+		}
 	}
 	end := owner
 	chosen := slices.IndexFunc(guests, func(g guest) bool { return g.ClusterID == sel.ClusterID })

@@ -61,8 +61,12 @@ func TestAGuestThatLacksBackedUpEntriesIsNotRestored(t *testing.T) {
 	withFixture(t, Config{Schedule: "@every 1000h"}, func(w *fixture) {
 		w.plantGuest(999)
 		w.leadWith(crypt.Keys{}, 1, time.Minute)
-		if l := w.lineage(); len(l.Snapshots) != 1 || len(l.Undecided) != 1 {
+		l := w.lineage()
+		if len(l.Snapshots) != 1 || len(l.Undecided) != 1 {
 			t.Errorf("after a drill: %+v", l)
+		}
+		if !slices.Equal(l.Diverged, l.Undecided) || l.OwnerEnd <= meta.LifeWallTime(l.Diverged[0]) {
+			t.Errorf("the later entries of the original are not reported: %+v", l)
 		}
 		w.plantGuest(3)
 		if l := w.lineage(); len(l.Snapshots) != 1 || len(l.Undecided) != 2 {
@@ -80,7 +84,7 @@ func TestOnlyAGuestWithClientChangesNeedsAChoice(t *testing.T) {
 			t.Helper()
 			defer w.lead()()
 			time.Sleep(time.Minute)
-			if l := w.lineage(); len(l.Undecided) != undecided {
+			if l := w.lineage(); len(l.Undecided) != undecided || len(l.Diverged) != 0 {
 				t.Fatalf("got %+v, expected %d undecided guests", l, undecided)
 			}
 		}

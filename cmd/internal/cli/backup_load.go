@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"strings"
 	"time"
 
@@ -90,13 +91,15 @@ func (a *app) checkRecoveries(lineage backup.Lineage, selection snapshotSelectio
 		_, _ = fmt.Fprintf(a.err, "warning: %s: %s\n", cause, strings.Join(lineage.Undecided, ", "))
 		return nil
 	}
-	var choices []string
+	choices := []string{"`--ignore-recovered` restores the original, and loses the changes since the recovery"}
 	for _, id := range lineage.Undecided {
-		recovered := time.Unix(0, meta.LifeWallTime(id)).UTC().Format(time.RFC3339)
-		choices = append(choices, fmt.Sprintf("`--cluster %s` to keep the changes of the recovery of %s", id, recovered))
+		choice := fmt.Sprintf("`--cluster %s` restores the recovery of %s", id, formatWallTime(meta.LifeWallTime(id)))
+		if slices.Contains(lineage.Diverged, id) {
+			choice += ", and may lose the original's changes up to " + formatWallTime(lineage.OwnerEnd)
+		}
+		choices = append(choices, choice)
 	}
-	return &exitError{exitConflict, fmt.Errorf("%s. Repeat the command with %s, or with `--ignore-recovered` to omit them",
-		cause, strings.Join(choices, ", or with "))}
+	return &exitError{exitConflict, fmt.Errorf("%s. Repeat the command with one flag: %s", cause, strings.Join(choices, "; "))}
 }
 
 // Close closes the snapshot and its backup location.

@@ -77,10 +77,23 @@ func (j *Job) restore(ctx context.Context, a *attempt) (err error) {
 	defer func() { err = errors.Join(err, store.Close()) }()
 	rest := throttle(ctx)
 	loaded, err := backup.Load(ctx, snapshot, store, backup.Target{}, func(backup.Progress) { _ = rest() }) // Load checks ctx.
-	if err != nil || j.cfg.Log == nil {
+	if err == nil && j.cfg.Log != nil {
+		err = j.compareHash(store, loaded.Index)
+	}
+	if err != nil {
 		return err
 	}
-	return j.compareHash(store, loaded.Index)
+	return checkNoChoice(ctx, snapshot)
+}
+
+// checkNoChoice returns an error if a restore would ask the operator to choose a cluster, which a start script cannot do.
+func checkNoChoice(ctx context.Context, snapshot *backup.Snapshot) error {
+	lineage, err := snapshot.Lineage(ctx)
+	if err != nil || len(lineage.Undecided) == 0 {
+		return err
+	}
+	return fmt.Errorf("a restore would stop and ask, because a recovered copy of this cluster has backed up changes; "+
+		"if it was a drill, delete the folder %s%s/ in the backup location", backup.Prefix, lineage.Undecided[0])
 }
 
 // compareHash applies this node's entries after index to a restored state, and compares the hashes of the two states (META-9). If
