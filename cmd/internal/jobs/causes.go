@@ -21,6 +21,8 @@ const (
 	StoreMissing   = "store-missing"
 	StoreRejects   = "store"
 	StoreFull      = "store-full"
+	StoreUnchecked = "store-identity"
+	RegionStore    = "region-store"
 	NotShared      = "backups-not-shared"
 	BucketSettings = "bucket-settings"
 	ReplicaRejects = "replica-store"
@@ -52,7 +54,7 @@ var copies = []string{Backups, Replica}
 
 // causes is ordered so that no cause is the consequence of a later one.
 var causes = []cause{
-	{"region-store", "regional-stores.md#troubleshoot-regional-stores", nil},
+	{RegionStore, "regional-stores.md#troubleshoot-regional-stores", nil},
 	{WrongStore, storeProcedure, copies},
 	{StoreMissing, "scrub.md#refill-an-emptied-store", copies},
 	{StoreFull, storeProcedure, copies},
@@ -62,7 +64,7 @@ var causes = []cause{
 	{OtherCopy, "outdated.md", []string{Store, Backups, Replica}},
 	{Recovered, "ownership.md", []string{Store, Backups, Replica}},
 	{"layers-missing", "scrub.md#run-a-pass-now", nil},
-	{"store-identity", "storage.md#storage-is-slow-or-down", copies},
+	{StoreUnchecked, "storage.md#storage-is-slow-or-down", copies},
 	{"wrong-key", "backup-encryption.md#troubleshoot-encryption", copies},
 	{"backup-key", "backup-encryption.md#troubleshoot-encryption", nil},
 	{"backup", "backup.md#troubleshoot-backups", nil},
@@ -135,7 +137,7 @@ func (c cause) isUnrelated(r report) bool {
 
 // isNeededBy reports whether r is an unspecific error of a job that needs the resource of c.
 func (c cause) isNeededBy(r report) bool {
-	if c.id == "region-store" {
+	if c.id == RegionStore {
 		return slices.Contains([]string{"gc", "scrub", "region-stores", "region-fill", "region-backups"}, r.GetId())
 	}
 	return r.GetId() == r.job.GetName() && slices.Contains(c.dependents, r.GetResource())

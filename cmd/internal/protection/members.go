@@ -45,12 +45,14 @@ func ApplyJobs(s *adminv1.GetStatusResponse, inDirectory bool) (tolerance int) {
 	return tolerance
 }
 
-// storeProblem returns why the store of m accepts no push, or "". A rejection that affects all voters is not a problem of a member.
+// storeProblem returns why the store of m accepts no push, or "". A failure that affects all voters is not a problem of a member.
 func storeProblem(s *adminv1.GetStatusResponse, m *adminv1.Member) string {
 	isRejected := func(m *adminv1.Member) bool {
 		return jobs.Reports(s.GetJobs(), m.GetName(), jobs.StoreRejects, jobs.StoreFull, jobs.StoreMissing)
 	}
-	canWrite := func(m *adminv1.Member) bool { return m.GetVoter() && m.GetLastContact() != nil && !isRejected(m) }
+	canWrite := func(m *adminv1.Member) bool {
+		return m.GetVoter() && m.GetLastContact() != nil && !isRejected(m) && reachesStores(s, m)
+	}
 	isNew := func(store *adminv1.RegionStore) bool {
 		return store.GetRegion() == m.GetRegion() && store.GetState() == notAdded
 	}
@@ -59,10 +61,37 @@ func storeProblem(s *adminv1.GetStatusResponse, m *adminv1.Member) string {
 		return storeNotAdded
 	case wrong:
 		return "does not have the cluster's store"
-	case isRejected(m) && slices.ContainsFunc(s.GetMembers(), canWrite):
+	case !slices.ContainsFunc(s.GetMembers(), canWrite):
+	case isRejected(m):
 		return "has a store that rejects requests"
+	case !reachesStores(s, m):
+		return "cannot reach the storage"
 	}
 	return ""
+}
+
+// reachesStores reports whether m reaches enough stores for a push. With regional stores, it does not need that of its own region.
+func reachesStores(s *adminv1.GetStatusResponse, m *adminv1.Member) bool {
+	usable := map[string]bool{} // by JobProblem.resource
+	for _, store := range s.GetRegions().GetStores() {
+		if store.GetState() != notAdded && store.GetState() != declaredLost {
+			usable[jobs.Region+store.GetRegion()] = true
+		}
+	}
+	if len(usable) == 0 {
+		return !jobs.Reports(s.GetJobs(), m.GetName(), jobs.StoreUnchecked)
+	}
+	for _, job := range s.GetJobs() {
+		for _, p := range job.GetProblems() {
+			if job.GetNode() == m.GetName() && p.GetId() == jobs.RegionStore {
+				delete(usable, p.GetResource())
+			}
+		}
+	}
+	if s.GetRegions().GetTwoCopies() {
+		return len(usable) >= safeCopies
+	}
+	return len(usable) > 0
 }
 
 // directoryLoss returns nil if at least two members have found the latest backup in their backup directory, and none has failed to.

@@ -26,6 +26,7 @@ const (
 	maxCopyDelay = 15 * time.Minute
 
 	notAdded      = "not added"
+	declaredLost  = "lost"
 	storeNotAdded = "waits for `pontoon region add`"
 	seeRegions    = "see `pontoon region list`"
 )
@@ -33,7 +34,7 @@ const (
 // storeStates holds the values of RegionStore.state.
 var storeStates = map[metav1.RegionStoreState]string{
 	metav1.RegionStoreState_REGION_STORE_STATE_UNSPECIFIED: notAdded,
-	metav1.RegionStoreState_REGION_STORE_STATE_NEW:         "lost",
+	metav1.RegionStoreState_REGION_STORE_STATE_NEW:         declaredLost,
 	metav1.RegionStoreState_REGION_STORE_STATE_FILLING:     "filling",
 	metav1.RegionStoreState_REGION_STORE_STATE_FILLED:      "filled",
 	metav1.RegionStoreState_REGION_STORE_STATE_DRAINING:    "draining",

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -124,6 +125,42 @@ func TestTheToleranceIgnoresNewRegionsAndRejectionsOfAllVoters(t *testing.T) {
 		ApplyJobs(s, false)
 		if got := s.GetCluster().GetFailureTolerance(); got != c.want {
 			t.Errorf("%+v: got %d", c, got)
+		}
+	}
+}
+
+func TestTheToleranceCountsOnlyVotersThatReachTheStorage(t *testing.T) {
+	// A failure is a node and the resource that it cannot reach.
+	for _, c := range []struct {
+		state, failures string
+		want            int32
+	}{
+		{"", "b:store", 0},
+		{"", "b:store c:store", 0},
+		{"", "a:store b:store c:store", 1},
+		{notAdded, "b:store", 0},
+		{"filled", "b:store a:region/us b:region/us c:region/us", 1},
+		{"filled", "b:region/eu b:region/ap", 0},
+	} {
+		s := &adminv1.GetStatusResponse{Cluster: &adminv1.ClusterStatus{FailureTolerance: 1}}
+		s.Regions = &adminv1.ListRegionsResponse{TwoCopies: c.state == "filled"}
+		for name, region := range map[string]string{"a": "eu", "b": "us", "c": "ap"} {
+			s.Members = append(s.Members, &adminv1.Member{Name: name, Region: region, Voter: true, LastContact: durationpb.New(0)})
+			if c.state != "" {
+				s.Regions.Stores = append(s.Regions.Stores, &adminv1.RegionStore{Region: region, State: c.state})
+			}
+		}
+		for failure := range strings.FieldsSeq(c.failures) {
+			node, resource, _ := strings.Cut(failure, ":")
+			p := &adminv1.JobProblem{Id: jobs.RegionStore, Resource: resource}
+			if resource == jobs.Store {
+				p.Id = jobs.StoreUnchecked
+			}
+			s.Jobs = append(s.Jobs, &adminv1.JobHealth{Node: node, Problems: []*adminv1.JobProblem{p}})
+		}
+		tolerance := ApplyJobs(s, false)
+		if got := s.GetCluster().GetFailureTolerance(); got != c.want || (tolerance > 0) != (c.want > 0) {
+			t.Errorf("%+v: got %d and %d", c, got, tolerance)
 		}
 	}
 }
