@@ -68,7 +68,8 @@ func TestAReplicaThatSharesThePrimaryStorageProtectsNothing(t *testing.T) {
 func TestEveryNodeMustSeeTheBackupDirectory(t *testing.T) {
 	t.Parallel()
 	shared := t.TempDir()
-	d := harness.NewCluster(t, harness.NewDirectory(t), harness.Options{NoBalancer: true, ExtraYAML: "backup: {directory: " + shared + "}\n"})
+	settings := "backup: {verify: {separatedisks: true}, directory: " + shared + "}\n"
+	d := harness.NewCluster(t, harness.NewDirectory(t), harness.Options{NoBalancer: true, ExtraYAML: settings})
 	leader, followers := d.Roles()
 	leader.WaitForOutput("survives  loss of all disks", "status")
 	followers[0].Proc.Kill()

@@ -30,6 +30,7 @@ type BackupVerifyConfig struct {
 	Enabled       bool
 	Interval      time.Duration
 	Layers, Bytes int64
+	SeparateDisks bool
 }
 
 // OwnBucket reports whether backup.s3, backup.azure or backup.gcs overrides a setting of storage, such as the bucket or the credentials.
@@ -125,6 +126,13 @@ func backupKeys(c *Config) []key {
 			def:  "256MiB",
 			doc: "Maximum size of the layers that a verification reads from each store. " +
 				"Of the other sampled layers, it checks only the size.",
+		},
+		{
+			path: "backup.verify.separatedisks",
+			into: flag{&b.Verify.SeparateDisks},
+			def:  "false",
+			doc: "Confirms that directories with filesystem.shared are on separate disks, although they appear as one file system. " +
+				"Otherwise `pontoon status` reports the losses that depend on this as unchecked.",
 		},
 
 		{path: "backup.s3.bucket", into: text{&s3.Bucket, nil}, doc: "Separate bucket for backups." + inherited},

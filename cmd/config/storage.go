@@ -2,6 +2,7 @@ package config
 
 import (
 	"cmp"
+	"path"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -70,6 +71,12 @@ func (c StorageConfig) At(name, root string) StorageConfig {
 	return c
 }
 
+// Below returns the bucket c with a folder appended to its root directory.
+func (c StorageConfig) Below(folder string) StorageConfig {
+	f := c.fields()
+	return c.At(*f.name, path.Join(*f.root, folder))
+}
+
 // WithStore returns c with the driver and the drivers' sections of other.
 func (c StorageConfig) WithStore(other StorageConfig) StorageConfig {
 	other.Delete, other.ReadOnly, other.RedirectDisable = c.Delete, c.ReadOnly, c.RedirectDisable
@@ -91,13 +98,12 @@ func (c StorageConfig) AliasOf(other StorageConfig) (alias StorageConfig, possib
 	return c.At(*theirs.name, *theirs.root), *ours.name == *theirs.name && *ours.root != *theirs.root
 }
 
-// SameFileSystem reports whether c is a local directory on the file system of path. A directory that is declared as shared is not
-// compared, because one mount can span several volumes of a server.
-func (c StorageConfig) SameFileSystem(path string) bool {
-	if c.IsBucket() || c.Filesystem.Shared {
+// SameFileSystem reports whether c is a local directory on the file system of dir.
+func (c StorageConfig) SameFileSystem(dir string) bool {
+	if c.IsBucket() {
 		return false
 	}
-	device := deviceOf(path)
+	device := deviceOf(dir)
 	return device != 0 && device == deviceOf(c.Filesystem.RootDirectory)
 }
 

@@ -93,6 +93,7 @@ func siteConfig(ops []model.Op) site.Config {
 	}
 	if layout != "" { // A shared directory counts as a separate disk.
 		config.Settings["storage.filesystem.shared"] = "true"
+		config.Settings["backup.verify.separatedisks"] = "true"
 	}
 	if layout == model.WithReplica {
 		config.Settings["replica.filesystem.rootdirectory"] = "$dir/store-" + model.ReplicaStore

@@ -34,7 +34,8 @@ type Config struct {
 	Keys    crypt.Keys
 	// Primary is nil if backups are off. Replica is nil without a replica.
 	Primary, Replica *Site
-	// Regions has the regional stores. StoresChanged reports whether that list is outdated, which ends Job.Run. It may be nil.
+	// Regions has the regional stores. StoresChanged reports whether these or the imported stores have changed, which ends Job.Run.
+	// It may be nil.
 	Regions       []*Site
 	StoresChanged func(context.Context) bool
 	// SecretAtRisk reports whether a restore needs a cluster secret that is only in the data directory. It may be nil.
@@ -73,10 +74,21 @@ type Site struct {
 
 // Placement says which storage a site shares, and would be lost with.
 type Placement struct {
-	OnDataDisk, BackupsOnDataDisk, WithOtherStore bool
+	OnDataDisk, WithOtherStore Sharing
+	BackupsOnDataDisk          bool
 	// RulesUnread is true if the lifecycle rules of a bucket could not be read, or it could not be compared with another.
 	RulesUnread bool
 }
+
+// Sharing says whether two locations would be lost together. A greater value is worse.
+type Sharing int
+
+// The values of Sharing. MaybeShared is for directories on one network mount, which can span several volumes of a server.
+const (
+	Separate Sharing = iota
+	MaybeShared
+	Shared
+)
 
 func (s *Site) skips(v *meta.View, blob *metav1.Blob) bool { return s.Skips != nil && s.Skips(v, blob) }
 

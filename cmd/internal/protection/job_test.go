@@ -247,11 +247,12 @@ func TestEveryCommandVersionIsVerifiedOnRequest(t *testing.T) {
 
 func TestANodeWithoutASpareNeedsTheBackup(t *testing.T) {
 	for _, c := range []struct {
-		tolerance           int
-		shared, disks, want bool
-	}{{1, true, false, true}, {1, false, false, false}, {0, true, false, false}, {0, true, true, true}} {
+		tolerance   int
+		store       Sharing
+		disks, want bool
+	}{{1, Separate, false, true}, {1, Shared, false, false}, {0, Separate, false, false}, {0, Separate, true, true}} {
 		p := &adminv1.Protection{Losses: []*adminv1.Loss{{Kind: lossOfDisks, Survivable: c.disks}}}
-		AddNodeLoss(p, nil, c.tolerance, c.shared)
+		AddNodeLoss(p, nil, c.tolerance, c.store)
 		if p.GetLosses()[0].GetSurvivable() != c.want {
 			t.Errorf("%+v: got %v", c, p)
 		}

@@ -116,9 +116,9 @@ func directoryLoss(s *adminv1.GetStatusResponse) (l *adminv1.Loss) {
 	return l
 }
 
-// AddNodeLoss completes p with the loss of a node. tolerance is the number of voters that may fail, and sharedStore is false if the
-// layers are in a node's data directory. A cluster that is too small to continue recovers as from the loss of all disks.
-func AddNodeLoss(p *adminv1.Protection, members []*adminv1.Member, tolerance int, sharedStore bool) {
+// AddNodeLoss completes p with the loss of a node. tolerance is the number of voters that may fail, and store says whether the layers
+// are on a node's data disk. A cluster that is too small to continue recovers as from the loss of all disks.
+func AddNodeLoss(p *adminv1.Protection, members []*adminv1.Member, tolerance int, store Sharing) {
 	var unhealthy []string
 	for _, m := range members {
 		if m.GetVoter() && !isHealthy(m) {
@@ -127,7 +127,9 @@ func AddNodeLoss(p *adminv1.Protection, members []*adminv1.Member, tolerance int
 	}
 	l := &adminv1.Loss{Kind: lossOfNode}
 	switch disks := p.GetLosses()[0]; {
-	case tolerance > 0 && sharedStore:
+	case tolerance > 0 && store == MaybeShared:
+		l = asLoss(lossOfNode, MaybeShared.loss(onDataDisk), "")
+	case tolerance > 0 && store == Separate:
 		l.Survivable, l.AtRisk, l.Detail = true, durationpb.New(0), "the other nodes continue"
 	case len(members) > 1 && len(unhealthy) > 0:
 		l.Detail, l.Advice = "the registry stops accepting pushes", strings.Join(unhealthy, ", ")

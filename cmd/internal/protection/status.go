@@ -30,7 +30,22 @@ const (
 // otherJobAdvice applies to a problem that has its own line and advice in the status.
 const otherJobAdvice = "solve the problems in `pontoon status`"
 
-const noReplica = "there is no replica"
+const (
+	noReplica  = "there is no replica"
+	onDataDisk = "the layers or backups are on the file system of cluster.datadir"
+	moveAdvice = "use separate storage"
+)
+
+// loss returns nil for Separate. detail names the locations.
+func (s Sharing) loss(detail string) *adminv1.Loss {
+	switch s {
+	case Shared:
+		return &adminv1.Loss{Detail: detail, Advice: moveAdvice}
+	case MaybeShared:
+		return notChecked(detail, moveAdvice+", or set backup.verify.separatedisks if that mount spans several disks")
+	}
+	return nil
+}
 
 // request requests a verification unless one was requested since the given time. It reports whether that has finished.
 func (j *Job) request(since time.Time) (done bool) {
@@ -62,9 +77,12 @@ func (j *Job) report(ctx context.Context) (*adminv1.VerifyProtectionResponse, er
 	} else {
 		disks = asLoss(lossOfDisks, disks, "restore the backup")
 	}
-	if j.placementOf(j.cfg.Replica).WithOtherStore {
-		site = &adminv1.Loss{Detail: "the replica is in the bucket or file system of the primary store", Advice: "move it to other storage"}
+	sharing := j.placementOf(j.cfg.Replica).WithOtherStore
+	shared := sharing.loss("the replica is in the bucket or file system of the primary store or an imported store")
+	if sharing == Shared {
+		site = shared
 	}
+	site = worse(site, shared)
 	if len(j.cfg.Regions) > 0 { // Regions.AddLosses takes this result from the loss of the bucket, which all releases remove.
 		var layers *adminv1.Loss
 		site, layers = j.evaluateRegions(ctx, f, &out.Problems)
@@ -112,16 +130,16 @@ func notChecked(detail, advice string) *adminv1.Loss {
 	return &adminv1.Loss{NotChecked: true, Detail: detail, Advice: advice}
 }
 
-// sharesDataDisk returns nil unless a site, which may be nil, would be lost with the data directory.
+// sharesDataDisk returns nil unless a site, which may be nil, could be lost with the data directory.
 func (j *Job) sharesDataDisk(s *Site, f facts) *adminv1.Loss {
-	const advice = "move them to other storage"
-	switch p := j.placementOf(s); {
+	p := j.placementOf(s)
+	switch {
 	case s != nil && s.InDataDir:
-		return &adminv1.Loss{Detail: "the layers or backups are inside cluster.datadir", Advice: advice}
-	case p.OnDataDisk, p.BackupsOnDataDisk && f.members <= 1: // Several members check that they share the backup directory.
-		return &adminv1.Loss{Detail: "the layers or backups are on the file system of cluster.datadir", Advice: advice}
+		return Shared.loss("the layers or backups are inside cluster.datadir")
+	case p.BackupsOnDataDisk && f.members <= 1: // Several members check that they share the backup directory.
+		return Shared.loss(onDataDisk)
 	}
-	return nil
+	return p.OnDataDisk.loss(onDataDisk)
 }
 
 // evaluateRegions returns whether all regional stores are separate and have their layers, and whether the verified stores together
@@ -141,7 +159,7 @@ func (j *Job) evaluateRegions(ctx context.Context, f facts, problems *[]string) 
 			filled = true
 			complete = complete || row.GetPending().GetBlobs() == 0
 		}
-		if j.placementOf(s).WithOtherStore {
+		if j.placementOf(s).WithOtherStore == Shared {
 			shared = &adminv1.Loss{Detail: "region " + s.Region + " shares a bucket or file system with another", Advice: "move its store"}
 		}
 	}

@@ -99,7 +99,7 @@ func TestTheLossesDependOnEveryMember(t *testing.T) {
 		default:
 			s.Jobs = append([]*adminv1.JobHealth{{Name: id, Node: "0", Problems: []*adminv1.JobProblem{{Id: id}}}}, s.GetJobs()...)
 		}
-		AddNodeLoss(p, s.GetMembers(), ApplyJobs(s, true), true)
+		AddNodeLoss(p, s.GetMembers(), ApplyJobs(s, true), Separate)
 		if id == "backup-directory" && !p.GetLosses()[1].GetNotChecked() {
 			t.Errorf("a failed listing proves nothing, but got %v", p)
 		}
@@ -162,6 +162,14 @@ func TestTheToleranceCountsOnlyVotersThatReachTheStorage(t *testing.T) {
 		if got := s.GetCluster().GetFailureTolerance(); got != c.want || (tolerance > 0) != (c.want > 0) {
 			t.Errorf("%+v: got %d and %d", c, got, tolerance)
 		}
+	}
+}
+
+func TestTheLossOfANodeThatMayHaveTheStoreIsUnchecked(t *testing.T) {
+	p := &adminv1.Protection{Losses: []*adminv1.Loss{{Kind: lossOfDisks, Survivable: true}}}
+	AddNodeLoss(p, nil, 1, MaybeShared)
+	if l := p.GetLosses()[0]; !l.GetNotChecked() || l.GetKind() != lossOfNode {
+		t.Errorf("got %v", l)
 	}
 }
 

@@ -29,6 +29,8 @@ type backups struct {
 	// verification proves that the backups can be restored. storeInDataDir has an entry for each of storeRoles.stores.
 	verification   protection.Service
 	storeInDataDir [2]bool
+	// storeOnDataDisk compares the file systems at startup, so that the status does not wait for a mount.
+	storeOnDataDisk [2]protection.Sharing
 	// backupLocation.archive has the objects as they are stored, which may be encrypted.
 	backupLocation
 }

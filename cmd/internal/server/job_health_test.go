@@ -38,7 +38,7 @@ scrub: {interval: 2m}
 `
 
 // simulateNode runs test with a whole single node, in simulated time.
-func simulateNode(t *testing.T, test func(*testing.T, *registry)) {
+func simulateNode(t *testing.T, test func(*testing.T, *registry), env ...string) {
 	t.Helper()
 	if testing.Short() {
 		t.Skip("starts a node: make test has it")
@@ -49,7 +49,7 @@ func simulateNode(t *testing.T, test func(*testing.T, *registry)) {
 		if err := os.Mkdir(dir+"/replica", 0o700); err != nil {
 			t.Fatal(err)
 		}
-		c := parseConfig(t, strings.ReplaceAll(jobsConfig, "DIR", dir))
+		c := parseConfig(t, strings.ReplaceAll(jobsConfig, "DIR", dir), env...)
 		process := testProcess()
 		process.Simulation = memnet.New()
 		r, err := open(t.Context(), c.Config, process, nil, slog.New(slog.DiscardHandler), nil)

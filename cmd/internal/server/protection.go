@@ -5,8 +5,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"google.golang.org/grpc"
@@ -37,6 +39,7 @@ const (
 // openProtection registers the job that verifies backups and stores, and the service through which other nodes read its results.
 func (r *registry) openProtection() error {
 	r.backup.storeInDataDir = [2]bool{r.inDataDir(r.storeConfig(0)), r.hasReplica() && r.inDataDir(r.storeConfig(1))}
+	r.backup.storeOnDataDisk = [2]protection.Sharing{r.onDataDisk(r.storeConfig(0)), r.onDataDisk(r.storeConfig(1))}
 	host := r.node.Transport()
 	r.backup.verification.Leader = func() (grpc.ClientConnInterface, error) {
 		leader := r.node.LeaderID()
@@ -82,7 +85,12 @@ func (r *registry) verificationConfig(ctx context.Context, a roleAssignment) pro
 	if r.hasReplica() {
 		c.Replica = r.replicaSite(a)
 	}
-	r.addRegionSites(ctx, &c)
+	locations, imported := r.regionLocations(ctx), r.servingImports(ctx)
+	c.StoresChanged = func(ctx context.Context) bool {
+		sameName := func(a, b config.OldStoreConfig) bool { return a.Name == b.Name }
+		return !maps.Equal(locations, r.regionLocations(ctx)) || !slices.EqualFunc(imported, r.servingImports(ctx), sameName)
+	}
+	r.addRegionSites(&c, locations)
 	return c
 }
 
@@ -260,8 +268,16 @@ func (r *registry) addMemberLosses(s *adminv1.GetStatusResponse, regions protect
 	s.Regions = regions.ListRegionsResponse
 	tolerance := protection.ApplyJobs(s, r.backupDirectory() != "")
 	p, members := s.GetProtection(), s.GetMembers()
-	sharedStore := !r.backup.storeInDataDir[r.roles.state.Load().primary]
-	protection.AddNodeLoss(p, members, tolerance, sharedStore)
+	primary := r.roles.state.Load().primary
+	sharedStore := !r.backup.storeInDataDir[primary]
+	switch {
+	case !sharedStore:
+		protection.AddNodeLoss(p, members, tolerance, protection.Shared)
+	case regions.Added: // The other regions have the layers.
+		protection.AddNodeLoss(p, members, tolerance, protection.Separate)
+	default:
+		protection.AddNodeLoss(p, members, tolerance, r.backup.storeOnDataDisk[primary])
+	}
 	if regions.Added {
 		regions.AddLosses(p, members, r.cfg.Backup.OwnLocation())
 		return

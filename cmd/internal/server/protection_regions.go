@@ -24,9 +24,7 @@ func (r *registry) regionLocations(ctx context.Context) map[string]string {
 }
 
 // addRegionSites adds the regional stores to a verification. Layers and backups are separate sites, because different jobs copy them.
-func (r *registry) addRegionSites(ctx context.Context, c *protection.Config) {
-	locations := r.regionLocations(ctx)
-	c.StoresChanged = func(ctx context.Context) bool { return !maps.Equal(locations, r.regionLocations(ctx)) }
+func (r *registry) addRegionSites(c *protection.Config, locations map[string]string) {
 	for _, region := range slices.Sorted(maps.Keys(locations)) {
 		c.Regions = append(c.Regions, r.regionLayers(region, locations[region]))
 		if c.Primary != nil && backupsFollowLayers(r.cfg) && r.regionStores[region] != nil {

@@ -3,6 +3,8 @@ package server
 import (
 	"context"
 	"errors"
+	"fmt"
+	"slices"
 
 	"github.com/pontoon-registry/pontoon/blobs"
 	"github.com/pontoon-registry/pontoon/cluster/owner"
@@ -12,8 +14,10 @@ import (
 )
 
 // checkRules returns an error if a rule of b will delete layers or backups, or make them unreadable. b is nil for a directory.
-// It returns p with RulesUnread set if the rules are unknown.
-func (r *registry) checkRules(ctx context.Context, b *bucket.Bucket, p protection.Placement) (_ protection.Placement, err error) {
+// It returns p with RulesUnread set if the rules are unknown. ignored names the findings that do not apply.
+func (r *registry) checkRules(
+	ctx context.Context, b *bucket.Bucket, p protection.Placement, ignored ...string,
+) (_ protection.Placement, err error) {
 	if b == nil {
 		return p, nil
 	}
@@ -21,39 +25,66 @@ func (r *registry) checkRules(ctx context.Context, b *bucket.Bucket, p protectio
 	p.RulesUnread = p.RulesUnread || inspectErr != nil
 	for _, finding := range findings {
 		p.RulesUnread = p.RulesUnread || finding.RulesUnread
-		if finding.Grave && finding.Name != "uploads" {
+		if finding.Grave && finding.Name != "uploads" && !slices.Contains(ignored, finding.Name) {
 			err = errors.Join(err, errors.New(finding.Text))
 		}
 	}
 	return p, err
 }
 
-// inspectPrimary implements Site.Inspect for the primary store, which has the index i, and for the backup location.
+// inspectPrimary implements Site.Inspect for the primary store, which has the index i, the imported stores and the backups.
 func (r *registry) inspectPrimary(ctx context.Context, i int) (p protection.Placement, err error) {
-	dataDir := r.cfg.Cluster.DataDir
-	p.OnDataDisk = r.storeConfig(i).SameFileSystem(dataDir)
+	p.OnDataDisk = r.onDataDisk(r.storeConfig(i))
 	if len(r.regionalStores(ctx)) == 0 {
 		p, err = r.checkRules(ctx, r.roles.stores[i].bucket, p)
+	}
+	for _, old := range r.servingImports(ctx) {
+		var importErr error
+		p, importErr = r.inspectImported(ctx, old, p)
+		if importErr != nil {
+			err = errors.Join(err, fmt.Errorf("imported store %s: %w", old.Name, importErr))
+		}
 	}
 	if backupsFollowLayers(r.cfg) {
 		return p, err
 	}
-	p.BackupsOnDataDisk = r.cfg.BackupLocation().SameFileSystem(dataDir)
+	p.BackupsOnDataDisk = r.cfg.BackupLocation().SameFileSystem(r.cfg.Cluster.DataDir)
 	p, backupErr := r.checkRules(ctx, r.backup.bucket, p)
 	return p, errors.Join(err, backupErr)
 }
 
+// inspectImported adds an imported store to p. Only the rules that match its layers count.
+func (r *registry) inspectImported(ctx context.Context, old config.OldStoreConfig, p protection.Placement) (protection.Placement, error) {
+	p.OnDataDisk = max(p.OnDataDisk, r.onDataDisk(old.Storage))
+	if old.Own || !old.Storage.IsBucket() { // The cluster's own bucket has its own check.
+		return p, nil
+	}
+	b, err := bucket.Open(ctx, old.Storage.Below(blobs.OldFolder+"blobs").ForBucket())
+	if err != nil {
+		return p, err
+	}
+	defer func() { _ = b.Close() }() // Nothing was written.
+	return r.checkRules(ctx, b, p, "objectlock")
+}
+
 // inspectReplica implements Site.Inspect for the replica of the store with the index i.
 func (r *registry) inspectReplica(ctx context.Context, i int) (p protection.Placement, err error) {
-	p.OnDataDisk = r.storeConfig(1 - i).SameFileSystem(r.cfg.Cluster.DataDir)
-	p.WithOtherStore, err = r.sharesStorage(ctx, r.storeConfig(1-i), r.storeConfig(i))
+	own := r.storeConfig(1 - i)
+	p.OnDataDisk = r.onDataDisk(own)
+	p.WithOtherStore, err = r.sharesStorage(ctx, own, r.storeConfig(i))
 	p.RulesUnread = r.comparisonFailed(ctx, err)
+	for _, old := range r.servingImports(ctx) {
+		p.WithOtherStore = max(p.WithOtherStore, r.compareLocations(own, old.Storage))
+	}
 	return r.checkRules(ctx, r.roles.stores[1-i].bucket, p)
 }
 
 // inspectRegion implements Site.Inspect for a regional store.
 func (r *registry) inspectRegion(ctx context.Context, region string) (p protection.Placement, err error) {
-	p.WithOtherStore, err = r.regionSharesStorage(ctx, region)
+	shared, err := r.regionSharesStorage(ctx, region)
+	if shared {
+		p.WithOtherStore = protection.Shared
+	}
 	p.RulesUnread = r.comparisonFailed(ctx, err)
 	return r.checkRules(ctx, r.regionStores[region].bucket, p)
 }
@@ -66,7 +97,8 @@ func (r *registry) comparisonFailed(ctx context.Context, err error) bool {
 	return err != nil
 }
 
-// regionSharesStorage reports whether a region's store is in the bucket or file system of another.
+// regionSharesStorage reports whether a region's store is in the bucket or file system of another. Directories that are declared
+// as shared are not compared.
 func (r *registry) regionSharesStorage(ctx context.Context, region string) (bool, error) {
 	own, _ := r.cfg.Region(region)
 	for _, s := range r.regionalStores(ctx) {
@@ -74,30 +106,60 @@ func (r *registry) regionSharesStorage(ctx context.Context, region string) (bool
 		if !configured || s.Region == region || other.Storage.Filesystem.Shared {
 			continue
 		}
-		if shared, err := r.sharesStorage(ctx, own.Storage, other.Storage); shared || err != nil {
-			return shared, err
+		if sharing, err := r.sharesStorage(ctx, own.Storage, other.Storage); sharing == protection.Shared || err != nil {
+			return err == nil, err
 		}
 	}
 	return false, nil
 }
 
-// sharesStorage reports whether c is in the bucket or file system of other, which has the cluster's ownership marker.
-func (r *registry) sharesStorage(ctx context.Context, c, other config.StorageConfig) (bool, error) {
-	if !other.IsBucket() {
-		return c.SameFileSystem(other.Filesystem.RootDirectory), nil
+// onDataDisk returns whether c is on the file system of the data directory.
+func (r *registry) onDataDisk(c config.StorageConfig) protection.Sharing {
+	return r.compareFileSystems(c, r.cfg.Cluster.DataDir)
+}
+
+// compareFileSystems returns whether c is on the file system of dir. One network mount can span several volumes of a server, so only
+// the operator can decide that for a directory that is declared as shared.
+func (r *registry) compareFileSystems(c config.StorageConfig, dir string) protection.Sharing {
+	switch {
+	case !c.SameFileSystem(dir):
+		return protection.Separate
+	case !c.Filesystem.Shared:
+		return protection.Shared
+	case r.cfg.Backup.Verify.SeparateDisks:
+		return protection.Separate
 	}
+	return protection.MaybeShared
+}
+
+// compareLocations returns whether c is in the bucket or file system of other. It sends no request.
+func (r *registry) compareLocations(c, other config.StorageConfig) protection.Sharing {
+	switch {
+	case !other.IsBucket():
+		return r.compareFileSystems(c, other.Filesystem.RootDirectory)
+	case c.SameBucket(other):
+		return protection.Shared
+	}
+	return protection.Separate
+}
+
+// sharesStorage is compareLocations for a store other that has the cluster's ownership marker. It also recognizes a second endpoint.
+func (r *registry) sharesStorage(ctx context.Context, c, other config.StorageConfig) (protection.Sharing, error) {
 	alias, possible := c.AliasOf(other)
-	if same := c.SameBucket(other); same || !possible {
-		return same, nil
+	if sharing := r.compareLocations(c, other); sharing != protection.Separate || !possible {
+		return sharing, nil
 	}
 	b, err := bucket.Open(ctx, alias.ForBucket())
 	if err != nil {
-		return false, err
+		return protection.Separate, err
 	}
 	defer func() { _ = b.Close() }() // Nothing was written.
 	err = owner.MarkIn(b.Driver, r.log).Holds(ctx, r.node.ClusterID())
-	if errors.Is(err, blobs.ErrUnavailable) {
-		return false, err
+	switch {
+	case err == nil:
+		return protection.Shared, nil
+	case errors.Is(err, blobs.ErrUnavailable):
+		return protection.Separate, err
 	}
-	return err == nil, context.Cause(ctx)
+	return protection.Separate, context.Cause(ctx)
 }

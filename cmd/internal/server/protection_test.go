@@ -2,6 +2,13 @@ package server
 
 import (
 	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -10,6 +17,8 @@ import (
 	"github.com/pontoon-registry/pontoon/blobs/s3"
 	"github.com/pontoon-registry/pontoon/cmd/internal/bucket"
 	"github.com/pontoon-registry/pontoon/cmd/internal/protection"
+	"github.com/pontoon-registry/pontoon/meta"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
 func TestDirectoriesOnOneFileSystemSurviveNoLoss(t *testing.T) {
@@ -25,6 +34,75 @@ func TestDirectoriesOnOneFileSystemSurviveNoLoss(t *testing.T) {
 			}
 		}
 	})
+}
+
+func TestSharedDirectoriesOnOneFileSystemAreUncheckedUntilConfirmed(t *testing.T) {
+	for _, confirmed := range []bool{false, true} {
+		simulateNode(t, func(t *testing.T, r *registry) {
+			time.Sleep(time.Minute)
+			status, err := r.Status(t.Context())
+			must(t, err)
+			for _, l := range status.GetProtection().GetLosses() {
+				if l.GetSurvivable() != confirmed || l.GetNotChecked() == confirmed {
+					t.Errorf("confirmed %v: got %v", confirmed, l)
+				}
+			}
+		}, "REGISTRY_STORAGE_FILESYSTEM_SHARED=true", "REGISTRY_REPLICA_FILESYSTEM_SHARED=true",
+			fmt.Sprint("REGISTRY_BACKUP_VERIFY_SEPARATEDISKS=", confirmed))
+	}
+}
+
+func TestALayerThatTheScrubCouldNotCheckIsReadBeforeARelease(t *testing.T) {
+	simulateNode(t, func(t *testing.T, r *registry) {
+		d, err := meta.ParseDigest(fmt.Sprintf("sha256:%x", sha256.Sum256([]byte("layer"))))
+		must(t, err)
+		pushed, url := httptest.NewRecorder(), "http://localhost/v2/app/blobs/uploads/?digest="+d.String()
+		r.oci.ServeHTTP(pushed, httptest.NewRequestWithContext(t.Context(), http.MethodPost, url, strings.NewReader("layer")))
+		if pushed.Code != http.StatusCreated {
+			t.Fatalf("push: %d %s", pushed.Code, pushed.Body)
+		}
+		time.Sleep(time.Minute)
+		finding := &metav1.ScrubFinding{Digest: d.Bytes(), Store: r.store.name, Fault: metav1.ScrubFault_SCRUB_FAULT_ERROR}
+		must(t, r.ledger.View(t.Context(), meta.Read{}, func(v *meta.View) error {
+			blob, err := v.StoredBlob(d)
+			finding.Key = blob.GetKey()
+			return err
+		}))
+		_, err = r.ledger.Propose(t.Context(), &metav1.Command{
+			Envelope: &metav1.Envelope{Actor: &metav1.Actor{Name: "system:scrub", Method: "system"}},
+			Kind:     &metav1.Command_NoteScrub{NoteScrub: &metav1.NoteScrub{Findings: []*metav1.ScrubFinding{finding}}},
+		})
+		must(t, err)
+		for i := range r.roles.stores {
+			file := filepath.Join(r.storeConfig(i).Filesystem.RootDirectory, finding.GetKey())
+			must(t, errors.Join(os.Remove(file), os.WriteFile(file, []byte("wrong"), 0o600)))
+			if _, err := r.checkPrunable(t.Context()); (err != nil) != (i == 1) {
+				t.Errorf("with %d damaged copies: %v", i+1, err)
+			}
+		}
+	}, "REGISTRY_SCRUB_ENABLED=false", "REGISTRY_BACKUP_VERIFY_ENABLED=false")
+}
+
+// The server responds as in https://docs.aws.amazon.com/AmazonS3/latest/API/API_GetBucketLifecycleConfiguration.html.
+func TestTheRulesOfAnImportedBucketCountIfTheyMatchItsLayers(t *testing.T) {
+	for prefix, wantProblem := range map[string]bool{"": true, "root/docker/": true, "root/logs/": false} {
+		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
+			if !req.URL.Query().Has("lifecycle") {
+				w.WriteHeader(http.StatusMethodNotAllowed)
+				return
+			}
+			fmt.Fprintf(w, "<LifecycleConfiguration><Rule><Filter><Prefix>%s</Prefix></Filter><Status>Enabled</Status>"+
+				"<Expiration><Days>30</Days></Expiration></Rule></LifecycleConfiguration>", prefix)
+		}))
+		t.Cleanup(server.Close)
+		c := parseConfig(t, "version: 0.1\nstores: [{name: old, s3: {bucket: old, rootdirectory: /root, region: us-east-1, "+
+			"accesskey: a, secretkey: b, forcepathstyle: true, regionendpoint: '"+server.URL+"'}}]")
+		r := &registry{cfg: c.Config}
+		p, err := r.inspectImported(t.Context(), c.Stores[0], protection.Placement{})
+		if (err != nil) != wantProblem || p.RulesUnread {
+			t.Errorf("prefix %q: got %+v, %v", prefix, p, err)
+		}
+	}
 }
 
 // inspectedDriver is a bucket with a fixed result of Inspect.

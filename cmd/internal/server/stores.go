@@ -6,6 +6,7 @@ import (
 	"strconv"
 
 	"github.com/pontoon-registry/pontoon/blobs"
+	"github.com/pontoon-registry/pontoon/cmd/config"
 	"github.com/pontoon-registry/pontoon/meta"
 )
 
@@ -29,6 +30,8 @@ type listedStore struct {
 	// id identifies the store in the replicated state. A replica has none until it is claimed. A replica or a regional store gets
 	// a new ID when it is replaced.
 	id string
+	// serves is true for an imported store from which layers are served.
+	serves bool
 	// store is never nil. That of an imported store has only a name, a location and read-only blobs.
 	store *store
 	// admit returns an error while this node must not use the store, for example because it is not mounted.
@@ -82,16 +85,28 @@ func (r *registry) listImportedStores(ctx context.Context) (all []listedStore) {
 		return err
 	})
 	for _, s := range r.store.legacy.Stores {
-		if !slices.ContainsFunc(rows, func(row meta.Adopted) bool { return row.Name == s.Name }) {
+		i := slices.IndexFunc(rows, func(row meta.Adopted) bool { return row.Name == s.Name })
+		if i < 0 {
 			continue
 		}
 		all = append(all, listedStore{
-			name: "imported store " + s.Name, role: roleImported, id: s.Name,
+			name: "imported store " + s.Name, role: roleImported, id: s.Name, serves: rows[i].GetServed().GetBlobs() > 0 && !rows[i].IsGone,
 			store: &store{name: s.Name, location: s.Place, blobs: blobs.ReadOnly(s.Blobs)},
 			admit: func(context.Context) error { return r.legacyStores.Unreadable(s.Name) },
 		})
 	}
 	return all
+}
+
+// servingImports returns the settings of the imported stores from which layers are served.
+func (r *registry) servingImports(ctx context.Context) (serving []config.OldStoreConfig) {
+	listed := r.listImportedStores(ctx)
+	for _, c := range r.cfg.Stores {
+		if slices.ContainsFunc(listed, func(s listedStore) bool { return s.id == c.Name && s.serves }) {
+			serving = append(serving, c)
+		}
+	}
+	return serving
 }
 
 // checkMounted returns an error if the store is a directory that does not exist.
