@@ -14,6 +14,7 @@ import (
 	"github.com/pontoon-registry/pontoon/blobs/paced"
 	"github.com/pontoon-registry/pontoon/meta"
 	"github.com/pontoon-registry/pontoon/meta/health"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
 const (
@@ -28,10 +29,12 @@ type Listing struct {
 	Store blobs.Store
 	// Region is empty unless the store is regional. Only recorded copies count in a regional store, because no others are read.
 	Region string
-	// Reader is set if the store is known to have damaged layers, so that sizes prove nothing. It verifies the content of the layers
-	// that no other store has.
+	// Reader verifies the content of the layers that no other store has, if their sizes prove nothing: the scrub has failed to read
+	// or repair them, or Damaged is true. If it is nil, only sizes are compared.
 	Reader *paced.Reader
-	// Needs limits Reader to some layers. By default, it reads all.
+	// Damaged is true if the store has failed its verification.
+	Damaged bool
+	// Needs limits Reader to some layers. It may be nil.
 	Needs func(ListedLayer) bool
 	// Err is why the store is not checked. ListCopies sets it if the store fails, and counts no further copies there.
 	Err error
@@ -51,17 +54,24 @@ type ListedLayer struct {
 	Regions []string
 	// Found counts the listed stores that have the layer.
 	Found int
+
+	// suspect is true if the scrub has failed to read or repair the layer.
+	suspect bool
 }
 
 // ListCopies compares the layers that the local state has under storeName with the keys and sizes in the stores. It calls visit for
-// each page of layers, and stops at its first error. Its memory does not depend on the number of layers.
+// each page of layers, and stops at its first error. Its memory does not depend on the number of intact layers.
 func ListCopies(ctx context.Context, ledger meta.Ledger, storeName string, stores []*Listing, visit func([]ListedLayer) error) error {
+	suspects, err := readSuspects(ctx, ledger)
+	if err != nil {
+		return err
+	}
 	var intact, damaged []*Listing
 	for _, s := range stores {
-		if s.Reader == nil {
-			intact = append(intact, s)
-		} else {
+		if s.Damaged {
 			damaged = append(damaged, s)
+		} else {
+			intact = append(intact, s)
 		}
 		next, stop := iter.Pull2(listWithTimeout(ctx, s.Store))
 		defer stop()
@@ -71,6 +81,9 @@ func ListCopies(ctx context.Context, ledger meta.Ledger, storeName string, store
 		page, next, err := readLayers(ctx, ledger, storeName, after)
 		if err != nil {
 			return err
+		}
+		for i, l := range page {
+			page[i].suspect = suspects[l.Key]
 		}
 		for _, s := range slices.Concat(intact, damaged) {
 			if s.Err == nil {
@@ -101,6 +114,26 @@ func listWithTimeout(ctx context.Context, store blobs.Store) iter.Seq2[blobs.Obj
 			timer.Reset(listingTimeout)
 		}
 	}
+}
+
+// readSuspects returns the keys of the layers that the scrub has failed to read or repair. They are not marked as lost.
+func readSuspects(ctx context.Context, ledger meta.Ledger) (keys map[string]bool, err error) {
+	keys = map[string]bool{}
+	var after meta.Digest
+	for more := true; more && err == nil; {
+		err = ledger.View(ctx, meta.Read{Local: true}, func(v *meta.View) (err error) {
+			var findings []*metav1.ScrubFinding
+			findings, more, err = v.ScrubFindings(after, pageSize)
+			for _, f := range findings {
+				after = meta.Digest(f.GetDigest())
+				if f.GetFault() == metav1.ScrubFault_SCRUB_FAULT_ERROR {
+					keys[f.GetKey()] = true
+				}
+			}
+			return err
+		})
+	}
+	return keys, err
 }
 
 // readLayers returns a page of layers in key order. next is empty after the last page.
@@ -136,6 +169,14 @@ func (l ListedLayer) IsExpectedIn(region string) bool {
 	return !l.Lost && (region == "" || slices.Contains(l.Regions, region))
 }
 
+// readerFor returns the reader that must verify a layer, or nil if its size is sufficient.
+func (s *Listing) readerFor(l ListedLayer) *paced.Reader {
+	if s.Damaged || l.suspect {
+		return s.Reader
+	}
+	return nil
+}
+
 // count adds the store's copies to a page.
 func (s *Listing) count(ctx context.Context, page []ListedLayer) error {
 	missing := make([]bool, len(page))
@@ -148,7 +189,7 @@ func (s *Listing) count(ctx context.Context, page []ListedLayer) error {
 		listed := s.last.Key == l.Key && s.last.Size == l.Size
 		switch {
 		case !l.IsExpectedIn(s.Region):
-		case s.Reader != nil && l.Found == 0 && (s.Needs == nil || s.Needs(l)):
+		case s.readerFor(l) != nil && l.Found == 0 && (s.Needs == nil || s.Needs(l)):
 			stats.Go(func() error {
 				health.Progress(ctx)
 				fault, err := s.Reader.Check(ctx, s.Store, l.Layer)

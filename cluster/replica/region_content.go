@@ -52,7 +52,7 @@ func (c *contentCheck) step(ctx context.Context) error {
 	list, err := c.needsListing(ctx, s)
 	if list {
 		var dropped string
-		dropped, err = c.dropMissingCopies(ctx, s, nil)
+		dropped, err = c.dropMissingCopies(ctx, s, Listing{})
 		c.dropped = cmp.Or(dropped, c.dropped)
 	}
 	if errors.Is(err, errNoSource) { // The other store reports its outage, and the scrub finds the layer later.
@@ -140,16 +140,17 @@ func (l regionLayer) isInOtherStore(ctx context.Context, s RegionStore, reader *
 }
 
 // dropMissingCopies lists a store, and has the layers that it lacks copied again. It returns the key of one of them. It drops a
-// record only if another store has the layer, because this node may be the one with the wrong store. reader is Listing.Reader.
-func (r *Regions) dropMissingCopies(ctx context.Context, s RegionStore, reader *paced.Reader) (example string, err error) {
+// record only if another store has the layer, because this node may be the one with the wrong store. listing says which layers
+// are read.
+func (r *Regions) dropMissingCopies(ctx context.Context, s RegionStore, listing Listing) (example string, err error) {
 	var unchecked error
-	listing := &Listing{Store: s.Blobs, Region: s.Region, Reader: reader}
-	err = ListCopies(ctx, r.cfg.Ledger, r.cfg.StoreName, []*Listing{listing}, func(page []ListedLayer) error {
+	listing.Store, listing.Region = s.Blobs, s.Region
+	err = ListCopies(ctx, r.cfg.Ledger, r.cfg.StoreName, []*Listing{&listing}, func(page []ListedLayer) error {
 		health.Progress(ctx)
 		if listing.Err != nil {
 			return storeError(s.Region, listing.Err)
 		}
-		missing, err := r.findReplaceable(ctx, s, page, reader)
+		missing, err := r.findReplaceable(ctx, s, page, &listing)
 		unchecked = cmp.Or(unchecked, err)
 		if len(missing) == 0 {
 			return nil
@@ -164,7 +165,7 @@ func (r *Regions) dropMissingCopies(ctx context.Context, s RegionStore, reader *
 }
 
 // findReplaceable returns the layers of a page that a store lacks and another has, also if it fails for some.
-func (r *Regions) findReplaceable(ctx context.Context, s RegionStore, page []ListedLayer, reader *paced.Reader) ([]paced.Layer, error) {
+func (r *Regions) findReplaceable(ctx context.Context, s RegionStore, page []ListedLayer, listing *Listing) ([]paced.Layer, error) {
 	layers := make([]paced.Layer, len(page))
 	var checks errgroup.Group
 	checks.SetLimit(concurrentStats)
@@ -177,7 +178,7 @@ func (r *Regions) findReplaceable(ctx context.Context, s RegionStore, page []Lis
 			if err != nil {
 				return err
 			}
-			found, err := current.isInOtherStore(ctx, s, reader)
+			found, err := current.isInOtherStore(ctx, s, listing.readerFor(l))
 			if found {
 				layers[i] = l.Layer
 			}

@@ -151,7 +151,7 @@ func TestANodeWithAWrongStoreKeepsTheRecordOfTheLastCopy(t *testing.T) {
 		for _, region := range []string{"us", "ap"} {
 			check(t, c.regions[region].Delete(t.Context(), l.Key))
 		}
-		if dropped, err := node.dropMissingCopies(t.Context(), wrong, nil); dropped != "" || err != nil {
+		if dropped, err := node.dropMissingCopies(t.Context(), wrong, Listing{}); dropped != "" || err != nil {
 			t.Errorf("dropped %q: %v", dropped, err)
 		}
 	})

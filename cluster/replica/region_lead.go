@@ -9,7 +9,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/pontoon-registry/pontoon/blobs/paced"
 	"github.com/pontoon-registry/pontoon/cluster/internal/job"
 	"github.com/pontoon-registry/pontoon/cluster/owner"
 	"github.com/pontoon-registry/pontoon/cluster/pace"
@@ -216,8 +215,8 @@ type removalCheck struct {
 	// listed is the time of the last listing, and removal the log index of the newest removal that it covers.
 	listed  time.Time
 	removal uint64
-	// readers has an entry for each region whose layers that listing has read.
-	readers map[string]*paced.Reader
+	// damaged has an entry for each region whose layers that listing has read.
+	damaged map[string]bool
 }
 
 // mayAdvance reports whether a store is draining and its scan may continue. The scan relies on the recorded copies, so these are
@@ -234,11 +233,11 @@ func (c *removalCheck) mayAdvance(ctx context.Context, row *metav1.RegionStore) 
 		return false, err
 	}
 	started := row.GetChanged().GetIndex()
-	readers, newDamage := map[string]*paced.Reader{}, false
+	damaged, newDamage := map[string]bool{}, false
 	for _, s := range c.Targets(ctx) {
 		if c.cfg.HasBadLayers != nil && c.cfg.HasBadLayers(ctx, s.Region) {
-			readers[s.Region] = c.limited
-			newDamage = newDamage || c.readers[s.Region] == nil
+			damaged[s.Region] = true
+			newDamage = newDamage || !c.damaged[s.Region]
 		}
 	}
 	if !newDamage && started <= c.removal && time.Since(c.listed) < listingMaxAge {
@@ -248,11 +247,11 @@ func (c *removalCheck) mayAdvance(ctx context.Context, row *metav1.RegionStore) 
 		if s.Err != nil {
 			return false, storeError(s.Region, s.Err)
 		}
-		if _, err := c.dropMissingCopies(ctx, s, readers[s.Region]); err != nil {
+		if _, err := c.dropMissingCopies(ctx, s, Listing{Reader: c.limited, Damaged: damaged[s.Region]}); err != nil {
 			return false, err
 		}
 	}
-	c.listed, c.removal, c.readers = time.Now(), max(c.removal, started), readers
+	c.listed, c.removal, c.damaged = time.Now(), max(c.removal, started), damaged
 	return false, nil // The listing may have taken long, so the next call checks the other conditions again.
 }
 

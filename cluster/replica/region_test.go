@@ -11,6 +11,7 @@ import (
 
 	"github.com/pontoon-registry/pontoon/blobs"
 	"github.com/pontoon-registry/pontoon/blobs/blobstest"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
 const testTransit = 1 << 30
@@ -232,6 +233,23 @@ func TestARemovalListsTheRemainingStores(t *testing.T) {
 			t.Fatalf("the store is not removed: %v", c.stores())
 		}
 		c.expectIn("eu ap", layers...)
+	})
+}
+
+func TestARemovalReadsTheLayersThatTheScrubCouldNotCheck(t *testing.T) {
+	withRegions(t, testTransit, "eu1", func(t *testing.T, c *testRegions) {
+		l := c.push(10)
+		c.addAll()
+		c.damage(c.primary, l)
+		c.damage(c.regions["ap"].testStore, l)
+		finding := &metav1.ScrubFinding{Digest: l.packed(), Store: primaryName, Key: l.Key, Fault: metav1.ScrubFault_SCRUB_FAULT_ERROR}
+		c.do(&metav1.Command{Kind: &metav1.Command_NoteScrub{NoteScrub: &metav1.NoteScrub{Findings: []*metav1.ScrubFinding{finding}}}})
+		c.must(`change_region_store {region: "us" step: REGION_STORE_STEP_REMOVE}`)
+		time.Sleep(5 * time.Minute)
+		if c.stores().Named("us") != nil {
+			t.Fatalf("the store is not removed: %v", c.stores())
+		}
+		c.expectIn("eu ap", l)
 	})
 }
 

@@ -28,11 +28,10 @@ func (r *registry) listRemaining(
 	stores := slices.DeleteFunc(r.allStores(ctx), func(s listedStore) bool { return s.role == roleImported || !remains(s) })
 	var listings []*replica.Listing
 	for _, s := range stores {
-		listing := &replica.Listing{Store: s.store.blobs, Region: s.region, Needs: needs, Err: s.admit(ctx)}
-		if r.hasBadLayers(ctx, s) {
-			listing.Reader = paced.NewReader(r.cfg.Scrub.Bandwidth)
-		}
-		listings = append(listings, listing)
+		listings = append(listings, &replica.Listing{
+			Store: s.store.blobs, Region: s.region, Needs: needs, Err: s.admit(ctx),
+			Reader: paced.NewReader(r.cfg.Scrub.Bandwidth), Damaged: r.hasBadLayers(ctx, s),
+		})
 	}
 	var checked int64
 	defer func() { r.listedLayers.Add(-checked) }()
@@ -118,7 +117,7 @@ func (r *registry) CheckMigrated(ctx context.Context, name string) error {
 		return meta.KindOf(err) != metav1.Kind_KIND_UNKNOWN
 	}
 	warnings, err := r.listRemaining(ctx, servesPulls, isInOldStore, func(l replica.ListedLayer) error {
-		return fmt.Errorf("the migrated layer %s was not found in the cluster's own storage: restore it there, "+
+		return fmt.Errorf("the migrated layer %s is missing or unreadable in the cluster's own storage: restore it there, "+
 			"or run `pontoon gc verify --mark-lost` and push its images again from the old registry", l.Digest)
 	})
 	return withWarnings(err, warnings)
@@ -130,8 +129,8 @@ func (r *registry) checkPrunable(ctx context.Context) ([]string, error) {
 	all := func(listedStore) bool { return true }
 	isNotLost := func(l replica.ListedLayer) bool { return !l.Lost }
 	warnings, err := r.listRemaining(ctx, all, isNotLost, func(l replica.ListedLayer) error {
-		return fmt.Errorf("layer %s was found in neither store, so the replica's older data may be needed: "+
-			"repair the primary store, or accept the loss with `pontoon gc verify --mark-lost`", l.Digest)
+		return fmt.Errorf("a readable copy of layer %s was found in neither store, so the replica's older data may be needed: "+
+			"repair the primary store, push the layer's images again, or accept the loss with `pontoon gc verify --mark-lost`", l.Digest)
 	})
 	return warnings, withWarnings(err, warnings)
 }
