@@ -31,6 +31,8 @@ type Inventory interface {
 	OnlyInRegion(ctx context.Context, region string, visit func(d meta.Digest, size int64) error) (warnings []string, err error)
 	// ImportedInRegion returns the imported stores that serve layers from the region's bucket or directory.
 	ImportedInRegion(ctx context.Context, region string) ([]string, error)
+	// BackupsInRegion reports whether the only location of the backups may be in the region's bucket or directory.
+	BackupsInRegion(ctx context.Context, region string) bool
 	// CanReadRegion reports whether this node can read the region's store. A full store has a problem, but can be read.
 	CanReadRegion(ctx context.Context, region string) bool
 	// CheckMigrated lists the cluster's own stores, and returns an error unless they have the layers that were migrated from a store.
@@ -58,6 +60,8 @@ type regionState struct {
 	// Only preview sets these: the imported stores inside the region's store, and whether that store can be read.
 	imported []string
 	readable bool
+	// hasBackups is the result of Inventory.BackupsInRegion.
+	hasBackups bool
 	// recordsDiffer is true if the listing has not confirmed all recorded copies.
 	recordsDiffer bool
 	version       uint32
@@ -170,6 +174,10 @@ func (s regionService) RemoveRegion(ctx context.Context, req *adminv1.RemoveRegi
 		return nil, regionConflict("the other stores lack layers of region %s, which a leader of the previous release would not copy: "+
 			"run `pontoon storage scrub --wait`, or finish the upgrade", region)
 	}
+	if state.hasBackups && !req.GetForce() {
+		return nil, field.See(regionConflict("%s: set another location in the backup section, restart each node, "+
+			"run `pontoon backup save`, and keep a copy of the audit archive", backupsAtRisk(region)), "force")
+	}
 	if len(store.GetNodes()) > 0 && !req.GetForce() {
 		return nil, field.See(regionConflict("region %s still has nodes (%s), which would have no store: "+
 			"remove them from the cluster first", region, strings.Join(store.GetNodes(), ", ")), "force")
@@ -237,6 +245,10 @@ func (s regionService) preview(
 		return s.ledger.View(ctx, meta.Read{Local: true}, func(v *meta.View) error { return addImpact(impact, v, d, size) })
 	})
 	state.recordsDiffer = len(impact.GetWarnings()) > 0
+	state.hasBackups = s.inventory.BackupsInRegion(ctx, region)
+	if state.hasBackups {
+		impact.Warnings = append(impact.Warnings, backupsAtRisk(region)+": do NOT delete it")
+	}
 	if err == nil && len(state.imported) > 0 {
 		err = s.addLayers(ctx, impact, func(_ *meta.View, b *metav1.Blob) bool { return slices.Contains(state.imported, b.GetStore()) })
 	} else if state.report.GetImportedLayers() > 0 {
@@ -244,6 +256,10 @@ func (s regionService) preview(
 			"layers that were imported in place have no copy in any region: keep the locations that `pontoon import status` shows")
 	}
 	return state, impact, err
+}
+
+func backupsAtRisk(region string) string {
+	return "the bucket or directory of region " + region + " may have the only copy of the backups and the audit archive"
 }
 
 // recordedOnlyIn returns a test for the layers that have a recorded copy in a region, and none in another usable store.

@@ -30,6 +30,7 @@ func newRegionRemove(a *app) *cobra.Command {
 		},
 	}
 	flags.addTo(cmd)
-	cmd.Flags().BoolVar(&force, "force", false, "remove the store even if the region has nodes, which then stop being ready")
+	cmd.Flags().BoolVar(&force, "force", false,
+		"remove the store even if it has the backups, or the region has nodes, which then stop being ready")
 	return cmd
 }

@@ -169,8 +169,13 @@ func (r *registry) ImportedInRegion(ctx context.Context, region string) (names [
 	return names, err
 }
 
-// regionContains reports whether deleting a region's bucket or directory would delete an imported store, which has the given key.
-// Buckets of one name count as the same unless a request shows otherwise.
+// BackupsInRegion implements admin.Inventory.
+func (r *registry) BackupsInRegion(ctx context.Context, region string) bool {
+	return r.cfg.Backup.Enabled && r.cfg.Backup.OwnLocation() && r.regionContains(ctx, region, r.cfg.BackupLocation(), "")
+}
+
+// regionContains reports whether deleting a region's bucket or directory would delete another location. Buckets of one name count
+// as the same, unless a request for key shows otherwise. key is that of a layer in an imported store, or empty.
 func (r *registry) regionContains(ctx context.Context, region string, old config.StorageConfig, key string) bool {
 	own, configured := r.cfg.Region(region)
 	switch {
@@ -181,10 +186,13 @@ func (r *registry) regionContains(ctx context.Context, region string, old config
 	case own.Storage.SameBucket(old):
 		return true
 	}
+	alias, otherRoot := own.Storage.AliasOf(old)
+	if key == "" {
+		return own.Storage.SameBucket(alias)
+	}
 	ctx, cancel := context.WithTimeout(ctx, storeRequestTimeout)
 	defer cancel()
 	_, err := r.regionStores[region].bucket.Old.Stat(ctx, key) // One bucket can have several endpoints.
-	alias, otherRoot := own.Storage.AliasOf(old)
 	undecided := otherRoot || !errors.Is(err, blobs.ErrNotFound)
 	return err == nil || (undecided && own.Storage.SameBucket(alias))
 }
