@@ -34,7 +34,7 @@
 //     be an empty mount point. No layer is marked as lost until then.
 //   - REPLICA-11: a segment of the audit log is deleted from the replica only after the audit retention has passed.
 //   - REGION-1: the copier records a copy only after it has read it back, and writes only to a store that was recently seen to have
-//     the marker of its region. Clients are redirected only to recorded copies.
+//     the marker of its region. Clients are redirected only to recorded copies that can be read.
 //   - REGION-2: a layer crosses to a region once, however many of its nodes read it meanwhile.
 //   - REGION-3: a read succeeds while any store with an intact recorded copy responds, unless it has returned wrong bytes.
 //   - REGION-4: the removal of a store advances only while all stores that accept layers are usable and have the backups,

@@ -77,13 +77,39 @@ func (s regionSource) find(ctx context.Context, key string) regionLayer {
 	return l
 }
 
-// Presign implements blobs.Store. It redirects only to a recorded copy in the home store.
+// Presign implements blobs.Store. It redirects only to a recorded copy in the home store. A redirected client cannot fall back to
+// another region, so the copy is read first.
 func (s regionSource) Presign(ctx context.Context, key string, lifetime time.Duration) (string, error) {
 	l := s.find(ctx, key)
-	if l.regional && (!l.isIn(s.r.cfg.Home) || !s.r.copiesIn(l.Layer, l.holders).startsAtHome()) {
+	if !l.regional {
+		return s.Store.Presign(ctx, key, lifetime)
+	}
+	copies := s.r.copiesIn(l.Layer, l.holders)
+	if !l.isIn(s.r.cfg.Home) || !copies.startsAtHome() {
 		return "", blobs.ErrUnsupported
 	}
-	return s.Store.Presign(ctx, key, lifetime)
+	url, err := s.Store.Presign(ctx, key, lifetime)
+	if err != nil {
+		return "", err
+	}
+	if err := readLastByte(ctx, s.Store, l.Layer); err != nil {
+		copies.primaryFailed(err)
+		return "", err
+	}
+	return url, nil
+}
+
+// readLastByte detects a missing, truncated or unreadable object with one request.
+func readLastByte(ctx context.Context, store blobs.Store, l paced.Layer) error {
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+	defer cancel()
+	length := min(l.Size, 1)
+	body, err := store.Open(ctx, l.Key, l.Size-length, length)
+	if err != nil {
+		return err
+	}
+	_, err = io.Copy(io.Discard, body)
+	return errors.Join(err, body.Close())
 }
 
 // Stat implements blobs.Store.

@@ -253,6 +253,26 @@ func TestARemovalReadsTheLayersThatTheScrubCouldNotCheck(t *testing.T) {
 	})
 }
 
+func TestAMissingRegionalCopyIsNoRedirectTarget(t *testing.T) {
+	withRegions(t, testTransit, "eu1 us1", func(t *testing.T, c *testRegions) {
+		l := c.push(10)
+		c.primary.blobs.Set()
+		_, err := c.storeOf("eu1").Presign(t.Context(), l.Key, time.Minute)
+		if reads := c.primary.blobs.Calls("open"); err != nil || reads > 0 {
+			t.Errorf("a redirect to the only store has made %d reads: %v", reads, err)
+		}
+		c.addAll()
+		check(t, c.regions["us"].Delete(t.Context(), l.Key))
+		if _, err := c.storeOf("us1").Presign(t.Context(), l.Key, time.Minute); err == nil {
+			t.Fatal("got a redirect to a missing copy")
+		}
+		check(t, c.pull("us1", l, 0, l.Size))
+		time.Sleep(3 * untilCopied)
+		_, err = c.storeOf("us1").Presign(t.Context(), l.Key, time.Minute)
+		check(t, err)
+	})
+}
+
 func TestAStoreThatCannotBeWrittenIsTheLastTarget(t *testing.T) {
 	withRegions(t, testTransit, "eu1", func(t *testing.T, c *testRegions) {
 		c.addAll()
