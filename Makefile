@@ -211,7 +211,7 @@ mod-check:
 # Each item of SOAK and NIGHTLY is the arguments of one call of make, and one job of .github/workflows/nightly.yml.
 PARTS   = $(sort $(shell find chaos/soak -name '*_test.go' -exec dirname {} +))
 SOAK    = $(foreach part,$(PARTS),'soak PART=$(part)') 'product DURATION=1h' browser test-full race
-NIGHTLY = $(SOAK) conformance docker containerd chaos 'chaos REGIONS=3 DURATION=30m' chaos-exhibits dialects traces sim fuzz
+NIGHTLY = $(SOAK) conformance docker containerd chaos 'chaos REGIONS=3 DURATION=30m' chaos-exhibits 'mistakes PAIRS=alone' dialects traces sim fuzz
 
 nightly-jobs: ## list the arguments of make for each nightly job
 	@printf '%s\n' $(NIGHTLY)

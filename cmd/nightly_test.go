@@ -16,7 +16,6 @@ var notNightly = map[string]string{
 	"nightly-jobs":   "it only prints the jobs",
 	"churn":          "make soak runs chaos/soak/churn",
 	"drill":          "make soak runs chaos/soak/drill",
-	"mistakes":       "make soak runs chaos/soak/drill",
 	"stores":         "make soak runs chaos/soak/drill",
 	"runbook":        "make soak runs chaos/soak/runbook and chaos/docs",
 	"e2e":            "it combines other targets, at greater length",
