@@ -376,7 +376,7 @@ func (ev *evaluator) checkMove(tag string, d Digest, clock int64) *Error {
 	e := &Error{Kind: metav1.Kind_KIND_DENIED, Noun: metav1.Noun_NOUN_VERDICT}
 	switch {
 	case unmet:
-		e.Message = formatDenial(violationPrefix, violated, ev.advice(tag, d, violated))
+		e.Message = formatDenial(ViolationPrefix, violated, ev.advice(tag, d, violated))
 	case uncheckable:
 		e.Message = formatDenial(newContentPrefix+" this tag: ", violated, ev.advice(tag, d, violated))
 	default:

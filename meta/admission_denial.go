@@ -9,9 +9,9 @@ import (
 	"github.com/pontoon-registry/pontoon/meta/units"
 )
 
-// violationPrefix starts the error for an image that violates a policy. The pull-through caches of other clusters match this text, so it
+// ViolationPrefix starts the error for an image that violates a policy. The pull-through caches of other clusters match this text, so it
 // must not change.
-const violationPrefix = "policy violation: "
+const ViolationPrefix = "policy violation: "
 
 // These lengths are in bytes.
 const (

@@ -167,7 +167,7 @@ func (p *Pull) report(image string, failed []Ruling) {
 		p.Refusal = e
 	default:
 		denying = slices.DeleteFunc(denying, func(r Ruling) bool { return r.Standing != Unmet })
-		message := formatDenial(violationPrefix, denying, []string{"Run " + explainCommand(image), explainHelp})
+		message := formatDenial(ViolationPrefix, denying, []string{"Run " + explainCommand(image), explainHelp})
 		p.Refusal = &Error{Kind: metav1.Kind_KIND_DENIED, Noun: metav1.Noun_NOUN_VERDICT, Message: message}
 	}
 }

@@ -60,6 +60,9 @@ func (t *change) provenance(old *metav1.Tag) *metav1.Provenance {
 	return &metav1.Provenance{Time: at, Relayed: given.GetRelayed(), Source: given.GetSource()}
 }
 
+// JobCache is the value of HeaderJob when a pull-through cache checks whether it may still serve a manifest.
+const JobCache = "cache"
+
 // JobImport is the value of HeaderJob in the requests of an import.
 const JobImport = "import"
 

@@ -1,6 +1,7 @@
 package oci
 
 import (
+	"cmp"
 	"context"
 	"strings"
 	"time"
@@ -37,6 +38,9 @@ func (c *call) admittedManifest(tag string, d meta.Digest, head bool) (*manifest
 	if err == nil {
 		err = c.admit(info)
 	}
+	if tag == "" && meta.KindOf(err) == metav1.Kind_KIND_UNKNOWN && c.r.Header.Get(meta.HeaderJob) == meta.JobCache {
+		err = cmp.Or(c.denialOfMissing(d), err)
+	}
 	switch {
 	case proxied && err == nil:
 		c.countProxied(info.hit, info.row.GetSize())
@@ -44,6 +48,22 @@ func (c *call) admittedManifest(tag string, d meta.Digest, head bool) (*manifest
 		c.countProxied(false, 0)
 	}
 	return info, err
+}
+
+// denialOfMissing returns an error if another cluster's cache must stop serving a manifest that this repository lacks. The cache would
+// take "not found" for an ordinary deletion, and keep serving its copy.
+func (c *call) denialOfMissing(d meta.Digest) error {
+	err := c.Ledger.View(c.r.Context(), meta.Read{Local: true}, func(v *meta.View) error {
+		revocation, err := v.Revocation(c.name, d, nil)
+		if revocation == nil {
+			return err
+		}
+		return meta.Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_VERDICT, "%sthe image was revoked and deleted", meta.ViolationPrefix)
+	})
+	if err != nil || !c.mayFetch() {
+		return err
+	}
+	return c.timeUpstream(func(ctx context.Context) error { return c.Proxy.Confirm(ctx, c.proxied, d) })
 }
 
 // admit returns nil if a manifest may be served. It may wait for a scan, and adds the warnings of policies to the response.

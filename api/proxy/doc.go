@@ -32,6 +32,7 @@
 //     pulls selects it, its digest is recorded for all nodes first. If that fails too, the request fails.
 //   - PROXY-12: A Pontoon upstream is checked with GET, for expired tags and for pulls by digest. Other upstreams are checked only
 //     for tags, with HEAD. A denial by policy is recorded for the digest, and applies on all nodes until the upstream serves it again.
+//     A Pontoon denies such a check of a revoked image even after it has deleted the image. A cache passes denials on to its own caches.
 //   - Errors tell clients the kind of upstream failure and quote the upstream's error message, but never its address.
 //
 // # Non-guarantees

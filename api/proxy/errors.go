@@ -79,7 +79,7 @@ func (f *fetcher) isPolicyDenial(err error) bool {
 	res := responseOf(err)
 	return res.Status == http.StatusPreconditionFailed ||
 		(res.Status == http.StatusForbidden && f.client.IsPontoon() &&
-			(strings.HasPrefix(res.Quote(), "policy violation: ") || strings.HasPrefix(res.Quote(), "minimum age: ")))
+			(strings.HasPrefix(res.Quote(), meta.ViolationPrefix) || strings.HasPrefix(res.Quote(), "minimum age: ")))
 }
 
 // quoteResponse returns the status and text of the upstream's response, to append to an error.
@@ -112,8 +112,8 @@ func (f *fetcher) upstreamError(ctx context.Context, noun metav1.Noun, item stri
 		return notFoundError{meta.Refuse(metav1.Kind_KIND_UNKNOWN, noun, "%s: the upstream of %s does not have it", item, pattern), false}
 	case f.isPolicyDenial(err):
 		f.recordHealth(ctx, f.from.Proxy, nil)
-		denial := meta.Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_PROXY,
-			"the upstream of %s denies it%s", pattern, quoteResponse(err))
+		denial := meta.Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_PROXY, // with the prefix, the next cache recognizes it too
+			"%sthe upstream of %s denies it%s", meta.ViolationPrefix, pattern, quoteResponse(err))
 		return deniedError{denial}
 	case errors.Is(err, remote.ErrDenied) && !f.known && !f.client.RefusesLogin(ctx):
 		// Not an upstream failure: a client's typo must not raise an alert.

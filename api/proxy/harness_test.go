@@ -79,28 +79,30 @@ type node struct {
 
 func run(t *testing.T, test func(w *testCluster), changes ...func(*testCluster)) {
 	t.Helper()
-	synctest.Test(t, func(t *testing.T) {
-		w := &testCluster{T: t, store: blobstest.NewFaulty(mem.New(1 << 20)), up: remotetest.New(remotetest.Options{}), transit: 1 << 30}
-		for _, change := range changes {
-			change(w)
+	synctest.Test(t, func(t *testing.T) { runInBubble(t, test, changes...) })
+}
+
+func runInBubble(t *testing.T, test func(w *testCluster), changes ...func(*testCluster)) {
+	w := &testCluster{T: t, store: blobstest.NewFaulty(mem.New(1 << 20)), up: remotetest.New(remotetest.Options{}), transit: 1 << 30}
+	for _, change := range changes {
+		change(w)
+	}
+	var err error
+	w.rows, err = kv.OpenMemory()
+	w.must(err)
+	w.openLedger()
+	defer func() { w.must(errors.Join(w.solo.Close(), w.rows.Close())) }()
+	for i := range 3 {
+		w.nodes = append(w.nodes, w.start(fmt.Sprint("n", i), nil))
+	}
+	defer func() {
+		for _, n := range w.nodes {
+			n.stop()
 		}
-		var err error
-		w.rows, err = kv.OpenMemory()
-		w.must(err)
-		w.openLedger()
-		defer func() { w.must(errors.Join(w.solo.Close(), w.rows.Close())) }()
-		for i := range 3 {
-			w.nodes = append(w.nodes, w.start(fmt.Sprint("n", i), nil))
-		}
-		defer func() {
-			for _, n := range w.nodes {
-				n.stop()
-			}
-		}()
-		w.must(w.propose(&metav1.Command{Kind: &metav1.Command_PutRemote{PutRemote: &metav1.PutRemote{Remote: &metav1.Remote{Name: "hub", Url: remotetest.URL}}}}))
-		w.must(w.setProxy(func(*metav1.Proxy) {}))
-		test(w)
-	})
+	}()
+	w.must(w.propose(&metav1.Command{Kind: &metav1.Command_PutRemote{PutRemote: &metav1.PutRemote{Remote: &metav1.Remote{Name: "hub", Url: remotetest.URL}}}}))
+	w.must(w.setProxy(func(*metav1.Proxy) {}))
+	test(w)
 }
 
 func (w *testCluster) openLedger() {
