@@ -303,20 +303,21 @@ func (t proxies) mayChange(old, p *metav1.Proxy) error {
 	return t.tx.mayUseRemote(p.GetRemote(), project)
 }
 
-// checkNew rejects a new proxy that would exceed the limits or cover a repository with pushed content.
-func (t proxies) checkNew(pattern string) (err error) {
+// checkNew rejects a new proxy that would exceed the limits or cover a reserved name.
+func (t proxies) checkNew(pattern string) error {
 	project, _, _ := strings.Cut(pattern, "/")
 	if len(t.tx.proxiesUnder("")) >= maxProxies || len(t.tx.proxiesUnder(project+"/")) >= maxProjectProxies {
 		return tooLarge(metav1.Noun_NOUN_PROXY,
 			"a project may have %d caches, and the cluster %d: delete one", maxProjectProxies, maxProxies)
 	}
-	t.tx.repositoriesUnder(proxyPrefix(pattern), func(name string, row *metav1.Repository) bool {
-		if !isCached(row) {
-			err = conflict(metav1.Noun_NOUN_PROXY, "%s includes %s, which has pushed images: give the cache its own prefix", pattern, name)
-		}
-		return err == nil
-	})
-	return err
+	shared := []nameHolder{heldByCache, heldByFetched}
+	if !t.tx.tracksRenames() {
+		shared = append(shared, heldByAlias)
+	}
+	if name, holder := t.tx.holderUnder(proxyPrefix(pattern), shared...); holder != "" {
+		return conflict(metav1.Noun_NOUN_PROXY, "%s includes %s, which %s: give the cache its own prefix", pattern, name, holder)
+	}
+	return nil
 }
 
 // deleteRows deletes the rows of a proxy, which may be nil.

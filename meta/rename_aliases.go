@@ -118,10 +118,12 @@ func (t *change) endAlias(alias *metav1.Alias, l Life) {
 func (t *change) restoreAliases(l Life) {
 	former := t.formerLife(l)
 	for _, alias := range former.GetAliases() {
-		name, row := alias.GetName(), t.repository(alias.GetName())
-		cleaning := HiddenByRename(row) && row.GetRenaming() == name
-		taken := (row != nil && !cleaning) || t.alias(name) != nil || t.proxyOf(name) != nil
-		if taken || t.projectStart(ProjectOf(name)).GetIndex() >= former.GetDeleted().GetIndex() {
+		name := alias.GetName()
+		holder := t.holderOf(name)
+		if t.repository(name).GetRenaming() == name { // the rename that made the alias may still be cleaning up
+			holder = t.holderOf(name, heldByRename)
+		}
+		if holder != "" || t.projectStart(ProjectOf(name)).GetIndex() >= former.GetDeleted().GetIndex() {
 			continue
 		}
 		t.put(nameKey(nil, rangeAlias, name), alias)

@@ -18,20 +18,20 @@ func (r renamer) checkNames() error {
 	}
 	const noun = metav1.Noun_NOUN_REPOSITORY
 	t := r.tx
-	source, target, previous := t.repository(r.from), t.repository(r.to), t.rename(r.from)
-	switch alias := t.alias(r.to); {
+	source, previous := t.repository(r.from), t.rename(r.from)
+	switch holder := t.holderOf(r.to); {
 	case source == nil || source.GetDeleting():
 		return unknown(noun, "repository %s: not found", r.from)
-	case isCached(source) || t.proxyOf(r.to) != nil:
+	case isCached(source) || holder == heldByCache:
 		return Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_PROXY, "a repository cannot be moved into or out of a pull-through cache")
 	case previous != nil && !renameEnded(previous):
 		return conflict(noun, "repository %s: an earlier rename has not finished: try again later", r.from)
-	case HiddenByRename(target):
+	case holder == heldByRename:
 		return conflict(noun, "repository %s: another rename still uses this name: try again later", r.to)
-	case target != nil:
-		return conflict(noun, "repository %s: already exists", r.to)
-	case alias != nil && alias.GetTarget() != r.from:
+	case holder == heldByAlias && t.alias(r.to).GetTarget() != r.from:
 		return conflict(noun, "%s is a former name of another repository: remove that alias first", r.to)
+	case holder != "" && holder != heldByAlias:
+		return conflict(noun, "repository %s: already exists", r.to)
 	case len(r.aliasesAfter()) > maxAliases:
 		return tooLarge(noun, "repository %s: would have more than %d aliases: remove one first", r.to, maxAliases)
 	case t.has(prefixKey(nil, rangeActivityBackfill)):

@@ -307,3 +307,20 @@ func TestUpgradeFindsTheRevocationsOfRenamesWithoutAnAlias(t *testing.T) {
 		s.wantRevoked("c/new", wait == 0)
 	}
 }
+
+func TestACacheCannotCoverAnAlias(t *testing.T) {
+	const create = `set_proxy {proxy {repositories: %q remote: "hub" allow: "**"}}`
+	for version, want := range map[int]string{versionOfRevocations: "ok", NewestVersion: "conflict proxy: a/** includes a/old"} {
+		s := smallRepository(t, version)
+		s.renameTo("b/new")
+		s.accept("remote name=hub\n"+create, "a/old/**")
+		s.reject(want, fmt.Sprintf(create, "a/**"))
+	}
+	s := smallRepository(t, NewestVersion)
+	s.renameTo("b/new")
+	life := s.view().life("b/new").Created
+	s.accept("remote name=hub\ndelete-repo repo=b/new limit=100\n"+create, "a/**")
+	s.accept(`restore_repository {repository: "b/new" life: %d}
+		restore_repository {repository: "b/new" life: %[1]d done: true}`, life)
+	s.wantOldNameServes("a/old")
+}

@@ -92,6 +92,10 @@ func startCache(g *Gen) {
 	for _, repo := range s.pushedRepos(cache.Project) {
 		g.emit(Op{Kind: "delete-repo", User: Operator, Repo: repo})
 	}
+	for _, alias := range s.aliasesIn(cache.Project) {
+		g.emit(Op{Kind: "set-cache", User: Operator, Project: cache.Project, Name: cache.Name, Repo: cache.Repo})
+		g.emit(Op{Kind: "delete-alias", User: Operator, Repo: alias})
+	}
 	cache.Kind, cache.User = "set-cache", Operator
 	g.emit(cache)
 }
@@ -148,13 +152,16 @@ func setCache(s *Site, p *Prediction, op Op) {
 	if len(s.pushedRepos(op.Project)) > 0 {
 		p.Refuse(CacheUnmixed, Refused)
 	}
+	if len(s.aliasesIn(op.Project)) > 0 {
+		p.Refuse(AliasReserved, Refused)
+	}
 	p.Commit = func(Result) { s.Caches[op.Project] = &Cache{op.Name, op.Repo, op.Mode == "keep-removed-tags"} }
 }
 
 func interceptForCache(s *Site, p *Prediction, op Op) bool {
 	switch op.Kind {
 	case "pull":
-		if s.isCache(op.Repo) && s.Aliases[op.Repo] == "" {
+		if s.isCache(op.Repo) {
 			pullThroughCache(s, p, op)
 			return true
 		}

@@ -86,6 +86,10 @@ func (s *Site) aliasesOf(repo string) []string {
 	return filter(keys(s.Aliases), func(alias string) bool { return s.Aliases[alias] == repo })
 }
 
+func (s *Site) aliasesIn(project string) []string {
+	return filter(keys(s.Aliases), func(alias string) bool { return projectOf(alias) == project })
+}
+
 func (s *Site) checkNotAlias(p *Prediction, repo string) {
 	if s.Aliases[repo] != "" {
 		p.Refuse(AliasReserved, Refused)
@@ -106,7 +110,7 @@ func (s *Site) checkInherited(p *Prediction, user, repo, tag, image string) {
 }
 
 func interceptForAlias(s *Site, p *Prediction, op Op) bool {
-	if op.Kind == "delete-project" && slices.ContainsFunc(keys(s.Aliases), func(a string) bool { return projectOf(a) == op.Project }) {
+	if op.Kind == "delete-project" && len(s.aliasesIn(op.Project)) > 0 {
 		p.Refuse(AliasReserved, Refused)
 	}
 	if s.Aliases[op.Repo] == "" || op.Mode == "all" { // deleting the pins of others needs the new name
