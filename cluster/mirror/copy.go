@@ -135,14 +135,6 @@ func (p *pair) repositories(ctx context.Context) (names []string, err error) {
 		}
 	}
 	slices.Sort(names)
-	if p.rule.GetPull() {
-		unlisted, err := p.pulledUnlisted(ctx, names)
-		if err != nil {
-			return nil, err
-		}
-		names = append(names, unlisted...)
-		slices.Sort(names)
-	}
 	return slices.Compact(names), nil
 }
 

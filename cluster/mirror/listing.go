@@ -13,8 +13,8 @@ const pageTasks = 32
 
 // runListing caches the repository and tag lists of a run between pages.
 type runListing struct {
-	loaded       bool
-	repositories []string
+	loaded bool
+	coverage
 	// tags caches the tags of the repository tagsOf.
 	tagsOf string
 	tags   []string
@@ -41,16 +41,16 @@ const afterLastTag = "~"
 // reference, whose failure is handled like any other. An error affects the whole mirror.
 func (l *runListing) next(ctx context.Context, p *pair, from runPosition) (page runPage, err error) {
 	if !l.loaded {
-		names, err := p.repositories(ctx)
+		covered, err := p.coverage(ctx)
 		if err != nil {
 			return page, err
 		}
-		*l = runListing{loaded: true, repositories: names}
+		*l = runListing{loaded: true, coverage: covered}
 	}
 	page.runPosition = from
-	i, _ := slices.BinarySearch(l.repositories, page.repository)
-	for listed := 0; i < len(l.repositories); i++ {
-		if name := l.repositories[i]; name != page.repository {
+	i, _ := slices.BinarySearch(l.names, page.repository)
+	for listed := 0; i < len(l.names); i++ {
+		if name := l.names[i]; name != page.repository {
 			listed++
 			if listed > pageTasks || len(page.tasks) >= pageTasks {
 				return page, nil
@@ -61,7 +61,7 @@ func (l *runListing) next(ctx context.Context, p *pair, from runPosition) (page 
 			continue
 		}
 		if l.tagsOf != page.repository {
-			tags, err := p.sourceTags(ctx, p.route(page.repository))
+			tags, err := p.coveredTags(ctx, l.coverage, p.route(page.repository))
 			if err != nil {
 				page.tasks, page.tag = append(page.tasks, &metav1.MirrorTask{Repository: page.repository}), afterLastTag
 				return page, p.checkOutage(ctx, err)

@@ -28,7 +28,7 @@
 //     limit, and half of it is reserved for projects that have no working rule.
 //   - MIRROR-10: Cosign's .sig and .att tags are sets. The target gets the union of both sides, whatever the overwrite mode.
 //   - MIRROR-11: A rule that has matched tags and now matches none is failing. A repository that a rule has pulled and may no
-//     longer read is a setback, even if the catalog omits it.
+//     longer read is a setback, even if the catalog omits it. A run copies nothing from a name that the catalog omits.
 //
 // # Non-guarantees
 //

@@ -31,22 +31,46 @@ func stoppedMatching(v *meta.View, row *metav1.Mirror) bool {
 	return err == nil && !more && len(names) == 0
 }
 
-// pulledUnlisted returns the repositories that have tags from the rule's source and are not in listed, which is sorted. A catalog
-// omits the repositories that the login may not read, so only a request for their tags distinguishes a denial from a deletion.
-func (p *pair) pulledUnlisted(ctx context.Context, listed []string) (names []string, _ error) {
+// coverage holds the local names of the repositories that a run or a verification visits. Both lists are sorted.
+type coverage struct {
+	names []string
+	// unlisted are the names that have tags from the rule's source, and are not in its catalog. A catalog omits the repositories that
+	// the login may not read, so only a request for their tags distinguishes a denial from a deletion.
+	unlisted []string
+}
+
+func (p *pair) coverage(ctx context.Context) (coverage, error) {
+	listed, err := p.repositories(ctx)
+	if err != nil || !p.rule.GetPull() || !strings.Contains(p.rule.GetRepositories(), "*") {
+		return coverage{names: listed}, err
+	}
+	var unlisted []string
 	for name, err := range p.local.catalog(ctx) {
 		var pulled bool
 		if _, found := slices.BinarySearch(listed, name); err == nil && !found {
 			pulled, err = p.hasPulled(ctx, p.route(name))
 		}
 		if err != nil {
-			return nil, err
+			return coverage{}, err
 		}
 		if pulled {
-			names = append(names, name)
+			unlisted = append(unlisted, name)
 		}
 	}
-	return names, nil
+	names := slices.Concat(listed, unlisted)
+	slices.Sort(names)
+	slices.Sort(unlisted)
+	return coverage{names, unlisted}, nil
+}
+
+// coveredTags is like sourceTags, but returns no tags of an unlisted name. That may be the alias of a repository that has left the
+// rule's pattern.
+func (p *pair) coveredTags(ctx context.Context, c coverage, r route) ([]string, error) {
+	tags, err := p.sourceTags(ctx, r)
+	if _, unlisted := slices.BinarySearch(c.unlisted, r.local); unlisted {
+		return nil, err
+	}
+	return tags, err
 }
 
 // hasPulled reports whether a local repository has a tag from the rule's source.

@@ -140,22 +140,22 @@ func (s *verification) compareAll(ctx context.Context) error {
 	if err := s.remote.client.Ping(ctx); err != nil {
 		return err
 	}
-	names, err := s.repositories(ctx)
-	for i := 0; err == nil && i < len(names); i++ {
-		err = s.compareRepository(ctx, s.route(names[i]))
+	covered, err := s.coverage(ctx)
+	for i := 0; err == nil && i < len(covered.names); i++ {
+		err = s.compareRepository(ctx, covered, s.route(covered.names[i]))
 	}
 	// An empty source cannot be distinguished from one that hides its content.
-	suspect := len(names) == 0 || matchedTags(s.local.row.GetProgress().GetCount()) > 0
+	suspect := len(covered.names) == 0 || matchedTags(s.local.row.GetProgress().GetCount()) > 0
 	if err == nil && s.rule.GetPull() && !s.matched && suspect {
 		return s.record(&adminv1.MirrorDifference{Repository: s.rule.GetRepositories(), Kind: kindUnknown, Reason: noMatches})
 	}
 	return err
 }
 
-func (s *verification) compareRepository(ctx context.Context, r route) error {
+func (s *verification) compareRepository(ctx context.Context, covered coverage, r route) error {
 	var sourceTags, targetTags []string
 	err := s.retryRateLimited(ctx, func() (err error) {
-		if sourceTags, err = s.sourceTags(ctx, r); err != nil {
+		if sourceTags, err = s.coveredTags(ctx, covered, r); err != nil {
 			return err
 		}
 		targetTags, err = s.tags(ctx, s.target, r.to)

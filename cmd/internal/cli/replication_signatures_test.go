@@ -106,6 +106,24 @@ func TestPullMirrorReportsARepositoryThatTheCatalogHides(t *testing.T) {
 	})
 }
 
+// The alias of a renamed repository serves pulls, and is not in the catalog.
+func TestPullMirrorCopiesOnlyWhatTheCatalogLists(t *testing.T) {
+	withMirrorRig(t, plainRegistry, func(w *mirrorRig) {
+		w.remote.AddImage("a", "v1")
+		w.remote.AddImage("b", "v1")
+		w.wantOutput("create team/in far:** team/**")
+		w.wantOutput("run team/in")
+		w.remote.Fail("", "_catalog", 0, func(rw http.ResponseWriter, _ *http.Request, _ http.Handler) {
+			fmt.Fprint(rw, `{"repositories":["a"]}`)
+		})
+		w.remote.AddImage("b", "v2")
+		w.wantOutput("verify team/in", "team/b", "extra")
+		w.wantOutput("run team/in")
+		w.wantEqual(w.tag("team/b", "v2"), "")
+		w.wantEqual(w.tag("team/b", "v1") != "", true)
+	})
+}
+
 func TestMirrorThatStopsMatchingIsFailingUnderANewLeader(t *testing.T) {
 	withMirrorRig(t, plainRegistry, func(w *mirrorRig) {
 		w.wantOutput("create team/in far:up/** team/**")
