@@ -66,6 +66,9 @@ func (r *rows) withVersion(system *metav1.System, next uint32) *metav1.System {
 	if current < versionOfConsole && next >= versionOfConsole {
 		row.Unordered = r.firstTag()
 	}
+	if current < versionOfScaling && next >= versionOfScaling {
+		row.UnindexedHistory = r.first(prefixKey(nil, rangeHistory), prefixKey(nil, rangeHistory+1))
+	}
 	return row
 }
 

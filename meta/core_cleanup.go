@@ -268,6 +268,9 @@ func (t *txn) tidy(c *metav1.Tidy) (*metav1.Result, error) {
 		t.work = t.backfillActivity()
 	}
 	if t.work == 0 {
+		t.work = t.backfillFormerTags()
+	}
+	if t.work == 0 {
 		t.work = reports{&t.change}.backfillSearchTerms()
 	}
 	return countResult(int64(t.work), t.work >= cleanupStep), nil
@@ -281,7 +284,8 @@ func (r *rows) hasPendingCleanup() bool { return r.hasPrefix(dueKey(0, nil)) }
 // proposing them.
 func (v *View) Chores() (out []*metav1.Tidy, err error) {
 	if len(v.system.GetUnmetered()) > 0 || len(v.system.GetUnordered()) > 0 || v.has(prefixKey(nil, rangeActivityBackfill)) ||
-		v.needsSearchBackfill(v.system) || v.first(dueKey(0, nil), dueKey(v.now()+1, nil)) != nil {
+		len(v.system.GetUnindexedHistory()) > 0 || v.needsSearchBackfill(v.system) ||
+		v.first(dueKey(0, nil), dueKey(v.now()+1, nil)) != nil {
 		return []*metav1.Tidy{{}}, v.err
 	}
 	if v.hasPrefix(prefixKey(nil, rangeQuota)) {

@@ -137,7 +137,9 @@ func (t *txn) deleteUntagged(c *metav1.DeleteUntagged) (*metav1.Result, error) {
 	if !run.GetRunning().GetUntagged() {
 		return nil, conflict(metav1.Noun_NOUN_CYCLE, "cycle %d: leaves untagged manifests alone", c.GetCycle())
 	}
-	former, _ := t.formerTags(t.life(repository)) // an omitted manifest gets the longest window
+	if lacksFormerTags(t.system, t.life(repository)) { // they decide the trash window, so the manifests wait for the next cycle
+		return countResult(0, false), nil
+	}
 	var n, work int64
 	defer func() { cycle.countInCycle(run, &metav1.CycleCount{UntaggedManifests: n}) }()
 	for i, d := range digests {
@@ -148,14 +150,15 @@ func (t *txn) deleteUntagged(c *metav1.DeleteUntagged) (*metav1.Result, error) {
 		if _, deletable := t.collectible(repository, d, row, t.clock, t.system); !deletable {
 			continue
 		}
-		t.trash().claimCollected(repository, d, row, former[d])
+		former := t.formerTags(t.life(repository), d)
+		t.trash().claimCollected(repository, d, row, former)
 		t.dropManifest(repository, d, row, true)
 		t.event(&metav1.Event{Action: metav1.Action_ACTION_DELETE_MANIFEST, Repository: repository, Before: d.Bytes()})
 		if Window(t.system, repository, "") > 0 {
 			t.dropFallbackTags(repository, d, t.startGrace)
 		}
 		n++
-		work += int64(manifestCost(row))
+		work += int64(manifestCost(row) + len(former))
 		if work >= maxStep {
 			return countResult(n, i+1 < len(digests)), nil
 		}

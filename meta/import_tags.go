@@ -150,7 +150,7 @@ func (t *txn) adoptHistory(repository string, c *metav1.AdoptTag) {
 			v.Ending = metav1.Ending_ENDING_MOVED
 			v.Until = t.now()
 			v.Release = metav1.Release_RELEASE_WINDOW
-			t.put(historyKey(l, c.GetName(), t.index, afterEvents+uint32(i)), v)
+			t.putEntry(historyKey(l, c.GetName(), t.index, afterEvents+uint32(i)), v)
 		}
 		until = former.GetDate()
 	}

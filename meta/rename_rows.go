@@ -243,7 +243,7 @@ func (r renamer) copyHistoryEntry(key, value []byte) (int, error) {
 	v, to, copied := valueAt(key), r.tx.life(r.to), r.targetKey(key)
 	r.tx.decode(key, value, v.FormerValue)
 	v.Unadmitted = v.GetUnadmitted() || r.gainsRule(v.Tag)
-	r.tx.put(bytes.Clone(copied), v.FormerValue)
+	r.tx.putEntry(bytes.Clone(copied), v.FormerValue)
 	if !v.Claims() {
 		return 0, nil
 	}
@@ -271,7 +271,8 @@ func (r renamer) copyHistoryEntry(key, value []byte) (int, error) {
 
 func (r renamer) deleteHistoryEntry(key, _ []byte) (int, error) {
 	r.tx.trash().release(r.tx.formerValue(key), metav1.Release_RELEASE_EMPTIED)
-	return r.deleteRow(key, nil)
+	r.tx.deleteEntry(key)
+	return 0, nil
 }
 
 func (r renamer) deleteHeld(key, _ []byte) (int, error) {

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/pontoon-registry/pontoon/meta/policy"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
 // checkFormerTags checks that a caller who may delete only some tags may delete manifests. An image may still be deployed by digest
@@ -16,17 +17,20 @@ func (g Guard) checkFormerTags(manifests ...Digest) error {
 	if unlimited || len(manifests) == 0 || g.access.system.GetVersion() < versionOfScaling {
 		return nil
 	}
-	former, complete := r.formerTags(r.life(g.repository))
+	if lacksFormerTags(g.access.system, r.life(g.repository)) {
+		return conflict(metav1.Noun_NOUN_REPOSITORY,
+			"repository %s: its tag history is still being indexed after an upgrade: try again later", g.repository)
+	}
 	budget := maxWalk
 	for _, d := range manifests {
 		row := r.manifest(g.repository, d)
 		isOwn := row == nil || row.GetPushed().GetActor() == g.rights.Subject()
-		tags, byOthers, read := g.imageTags(d, isOwn, former, budget)
+		tags, byOthers, read := g.imageTags(d, isOwn, budget)
 		budget -= read
 		reason := "has had other tags"
 		switch {
-		case !complete && !isOwn, budget < 0:
-			tags, reason = []string{policy.AllTags}, "may have had other tags, and the repository's history is too long to check"
+		case budget < 0:
+			tags, reason = []string{policy.AllTags}, "has too many former tags and indexes to check"
 		case !isOwn && !byOthers:
 			tags, reason = []string{policy.AllTags}, "was not pushed by you, and nobody else has tagged it"
 		}
@@ -41,17 +45,18 @@ func (g Guard) checkFormerTags(manifests ...Digest) error {
 }
 
 // imageTags returns the current and former tags of a manifest, its indexes and its subjects, without fallback tags, and whether
-// another account has set one. It stops once the number of manifests that it has found exceeds limit, and returns that number.
-func (g Guard) imageTags(start Digest, isOwn bool, former map[Digest][]Value, limit int) (tags []string, byOthers bool, found int) {
+// another account has set one. It stops once it has found more than limit manifests and former tags, and returns their number.
+func (g Guard) imageTags(start Digest, isOwn bool, limit int) (tags []string, byOthers bool, found int) {
 	r, l := g.access.r, g.access.r.life(g.repository)
 	manifests, seen := []Digest{start}, map[Digest]bool{"": true}
-	for i := 0; i < len(manifests) && len(manifests) <= limit; i++ {
+	for i := 0; i < len(manifests) && len(manifests)+found <= limit; i++ {
 		d := manifests[i]
 		if seen[d] {
 			continue
 		}
 		seen[d] = true
-		values := slices.Concat(former[d], r.tagsInTrash(l, d))
+		values := r.formerTags(l, d)
+		found += len(values)
 		for _, tag := range r.tagsOf(g.repository, d, maxWalk) {
 			values = append(values, Value{Tag: tag, FormerValue: r.valueOf(g.repository, r.tag(g.repository, tag))})
 		}
@@ -67,18 +72,7 @@ func (g Guard) imageTags(start Digest, isOwn bool, former map[Digest][]Value, li
 		subject := []Digest{Digest(r.manifest(g.repository, d).GetSubject())}
 		manifests = append(manifests, slices.Concat(subject, r.parents(g.repository, d, maxWalk), r.heldParents(l, d))...)
 	}
-	return tags, byOthers, len(manifests)
-}
-
-// tagsInTrash returns the restorable values of tags that pointed to a manifest. Unlike formerTags, it finds them in a long history.
-func (r *rows) tagsInTrash(l Life, d Digest) (values []Value) {
-	r.claimants(l, d, func(v Value) bool {
-		if v.Tag != "" {
-			values = append(values, v)
-		}
-		return len(values) < maxWalk
-	})
-	return values
+	return tags, byOthers, found + len(manifests)
 }
 
 // DropPlatforms checks deleting the manifests in an index that neither a tag nor another index keeps.

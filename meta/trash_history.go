@@ -24,6 +24,7 @@ const (
 	rangeDue             byte = 0x46 // u64 deadline, key -> nothing: a cleanup task
 	rangeMoved           byte = 0x47 // name project, u64 0 if evict_first, u64 index, key -> nothing: the eviction queue
 	rangePendingDeletion byte = 0x4f // name repository, digest -> Cause: a manifest whose deletion is postponed
+	rangeFormerTag       byte = 0x51 // name life, digest, the rest of a tag's key in rangeHistory -> nothing
 )
 
 // historyFeature declares the commands, key ranges and events of tag history and the trash.
@@ -44,6 +45,7 @@ var historyFeature = feature{
 		{rangeDue, "due", restoreKeep},
 		{rangeMoved, "moved", restoreKeep},
 		{rangePendingDeletion, "doomed", restoreKeep},
+		{rangeFormerTag, "former tag", restoreKeep},
 	},
 	actions: actionNames{metav1.Action_ACTION_EMPTY_TRASH: "trash.empty"},
 }
@@ -183,7 +185,7 @@ func (t trash) addEntryFor(l Life, tag string, v *metav1.FormerValue, ending met
 		}
 	}
 	if tag != "" || hasClaim(v) {
-		t.tx.put(key, v)
+		t.tx.putEntry(key, v)
 	}
 }
 
@@ -220,19 +222,6 @@ func (r *rows) lastValues(l Life, tag string) (values []Value) {
 		return len(values) < maxStep
 	})
 	return values
-}
-
-// formerTags returns the former values of tags by digest. It reads at most maxWalk entries, and reports whether those were all.
-func (r *rows) formerTags(l Life) (tags map[Digest][]Value, complete bool) {
-	tags, read := map[Digest][]Value{}, 0
-	r.scan(l.key(rangeHistory, ""), nil, func(k, value []byte) bool {
-		if v := valueAt(k); v.Tag != "" && r.decode(k, value, v.FormerValue) {
-			tags[Digest(v.GetDigest())] = append(tags[Digest(v.GetDigest())], v)
-		}
-		read++
-		return read < maxWalk
-	})
-	return tags, read < maxWalk
 }
 
 // valueAt returns a Value with the fields that the key of a history entry encodes.
@@ -319,7 +308,7 @@ func (t trash) purgeLife(l Life) (work int) {
 		return 0
 	}
 	t.tx.scan(l.key(rangeHistory, ""), nil, func(k, _ []byte) bool {
-		t.tx.buf.del(k)
+		t.tx.deleteEntry(k)
 		work++
 		return work < cleanupStep
 	})

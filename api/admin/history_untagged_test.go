@@ -195,7 +195,7 @@ func TestTaggingOrRestoringGivesNoRightToDelete(t *testing.T) {
 	}
 }
 
-func TestTagLimitsFailClosedWithALongHistory(t *testing.T) {
+func TestTagLimitsDoNotDependOnTheLengthOfTheHistory(t *testing.T) {
 	f := newTrashFixture(t)
 	f.ids["robot"] = policy.Identity{Name: "robot:ci", Subject: "robot:ci", Method: "robot"}
 	own, released := f.putAsRobot("own", "dev-own"), f.putAsRobot("released", "dev-released")
@@ -203,11 +203,14 @@ func TestTagLimitsFailClosedWithALongHistory(t *testing.T) {
 	f.push("release")
 	promoted := f.put(t, app, "promoted", nil, "", "dev-0", "prod")
 	f.push("prod")
+	f.want("lead", "EmptyTrash", wholeApp+"}")
 	for i := range 502 {
 		f.put(t, app, fmt.Sprint(i%2), nil, "", strings.Split(numbered(20, "dev-#"), ",")...)
 	}
-	f.want("robot", "RemoveManifest", imageOf(promoted)+"}", "permission_denied", "too long to check", "an admin, or a maintainer")
-	f.remove(promoted, "")
-	f.want("robot", "RemoveManifest", imageOf(released)+"}", "permission_denied", "has had other tags")
-	f.want("robot", "RemoveManifest", imageOf(own)+"}", "heldUntil")
+	for _, d := range []meta.Digest{promoted, released} {
+		f.want("robot", "RemoveManifest", imageOf(d)+"}", "permission_denied", "has had other tags", "an admin, or a maintainer")
+	}
+	for _, d := range []meta.Digest{own, f.push("dev-1")} {
+		f.want("robot", "RemoveManifest", imageOf(d)+"}", "heldUntil")
+	}
 }

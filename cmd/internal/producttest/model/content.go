@@ -111,7 +111,10 @@ func (s *Site) repo(name string) *Repo {
 	if r := s.Repos[name]; r != nil {
 		return r
 	}
-	return &Repo{Tags: map[string]Tag{}, Manifests: map[string]bool{}, Pins: map[string]Pin{}, Origin: name + " " + s.world.Now.String()}
+	return &Repo{
+		Tags: map[string]Tag{}, Manifests: map[string]bool{}, Pushers: map[string]string{}, Pins: map[string]Pin{},
+		Origin: name + " " + s.world.Now.String(),
+	}
 }
 
 func (s *Site) reposOf(project string) []string {
@@ -186,6 +189,13 @@ func (s *Site) write(w Write) {
 	r := s.repo(w.Repo)
 	s.Repos[w.Repo] = r
 	for _, image := range w.images() {
+		switch pusher, known := w.pushers[image]; {
+		case r.Manifests[image]:
+		case w.Via != "trash":
+			r.Pushers[image] = s.subject(w.User)
+		case known:
+			r.Pushers[image] = pusher
+		}
 		r.Manifests[image] = true
 		s.touchAs(w.User, w.Via, w.Repo, image)
 	}
@@ -195,7 +205,7 @@ func (s *Site) write(w Write) {
 			if exists {
 				s.addFormer(r, w.Tag, tag.Image)
 			}
-			tag = Tag{Image: w.Image, Pushed: s.world.Now}
+			tag = Tag{Image: w.Image, Pushed: s.world.Now, By: s.subject(w.User)}
 		}
 		tag.Written, tag.Restored = s.world.Now, w.Via == "trash"
 		tag.Copied = tag.Copied || w.Via != "content"

@@ -1,6 +1,7 @@
 package model
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 )
@@ -102,7 +103,41 @@ func (s *Site) checkFormerTags(p *Prediction, op Op) {
 			p.Tolerate(Refused)
 		}
 	}
-	p.Tolerate(Refused) // unless the user has pushed it or another user has tagged it, which the model does not record
+	s.checkPusher(p, op, op.Image)
+	for _, platform := range Images[op.Image].Children {
+		isExclusive := r.Manifests[platform] && len(r.tagsOf(platform)) == 0 && len(r.parents(platform)) == 1
+		if isExclusive && (op.Mode == "recursive" || op.Mode == "permanent") {
+			s.checkPusher(p, op, platform)
+		}
+	}
+}
+
+// checkPusher denies the deletion of a manifest that the user has not pushed, unless another user has tagged its image.
+func (s *Site) checkPusher(p *Prediction, op Op, manifest string) {
+	r, user := s.repo(op.Repo), s.subject(op.User)
+	pusher, certain := r.Pushers[manifest]
+	if pusher == user {
+		return
+	}
+	values := slices.Clone(r.History)
+	for name, tag := range r.Tags {
+		values = append(values, Former{Tag: name, Image: tag.Image, By: tag.By})
+	}
+	image := cmp.Or(Images[manifest].Subject, manifest)
+	for _, f := range values {
+		switch {
+		case f.Tag == "" || f.By == user:
+		case f.Image == manifest, f.Image == image, slices.Contains(r.parents(image), f.Image):
+			return
+		case slices.Contains(Images[f.Image].Children, image):
+			certain = false // a deleted index counts while it is in the trash
+		}
+	}
+	if certain {
+		p.Refuse(Permissions, Refused)
+	} else {
+		p.Tolerate(Refused)
+	}
 }
 
 // deleteManifest moves a manifest to the trash, under its tags if it has any.

@@ -41,9 +41,10 @@ func newContent() Content {
 // Repo is a repository.
 type Repo struct {
 	Tags      map[string]Tag
-	Manifests map[string]bool // by image
-	History   []Former        // oldest first
-	Dropped   []string        // deleted manifests that the trash may have
+	Manifests map[string]bool   // by image
+	Pushers   map[string]string // by image: the subject that added it, if known
+	History   []Former          // oldest first
+	Dropped   []string          // deleted manifests that the trash may have
 	Pins      map[string]Pin
 	Cached    *Cached // nil unless a cache has filled the repository
 
@@ -62,6 +63,7 @@ type Repo struct {
 type Tag struct {
 	Image    string
 	Pushed   time.Duration // when the tag got this image
+	By       string        // the subject that gave it this image
 	Written  time.Duration
 	Restored bool // by its last write
 	Copied   bool // so its push time may be that of its source
@@ -73,10 +75,11 @@ type Write struct {
 	User             string // empty for a write that needs no permission
 	From             string // the source of a promotion
 	Repo, Tag, Image string
-	With             []string // platforms and referrers that are added too
-	cached           bool     // undoes a deletion in a cache
-	sparse           bool     // layers may be missing
-	concurrent       []string // manifests that the same request may add first
+	With             []string          // platforms and referrers that are added too
+	cached           bool              // undoes a deletion in a cache
+	sparse           bool              // layers may be missing
+	pushers          map[string]string // the original pushers of restored images
+	concurrent       []string          // manifests that the same request may add first
 }
 
 // Access is the state that a restore from a backup takes from the newest state.

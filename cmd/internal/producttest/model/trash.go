@@ -14,6 +14,7 @@ const (
 // Former is an earlier value of a tag, or a deleted manifest that had no tag.
 type Former struct {
 	Tag, Image   string
+	By           string // the subject that set the tag
 	Ended, Until time.Duration
 	Held         bool // still in the trash
 	Withdrawn    bool // a cache has deleted the tag to follow its upstream
@@ -70,7 +71,7 @@ func forEachRepo(kind string) (ops []Op) {
 }
 
 func (s *Site) addFormer(r *Repo, tag, image string) {
-	f := Former{Tag: tag, Image: image, Ended: s.world.Now, Until: s.deadline(TrashKeep), Held: true}
+	f := Former{Tag: tag, Image: image, By: r.Tags[tag].By, Ended: s.world.Now, Until: s.deadline(TrashKeep), Held: true}
 	r.History = append(r.History, f)
 }
 

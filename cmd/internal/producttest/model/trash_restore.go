@@ -33,6 +33,7 @@ func (s *Site) findFormer(p *Prediction, op Op, selected func(Former) bool) (*Re
 func (s *Site) checkRestore(p *Prediction, op Op, from *Repo, f Former, all []Former) Write {
 	r := s.repo(op.Repo)
 	w := Write{Via: "trash", User: op.User, Repo: op.Repo, Tag: f.Tag, Image: f.Image, With: slices.Clone(Images[f.Image].Children)}
+	w.pushers = from.Pushers
 	for _, other := range all {
 		w.concurrent = append(w.concurrent, other.Image)
 	}

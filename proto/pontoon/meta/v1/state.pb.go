@@ -938,9 +938,12 @@ type System struct {
 	// incarnation, because the members stay. Since version 11.
 	MemberIncarnation uint64 `protobuf:"varint,480,opt,name=member_incarnation,json=memberIncarnation,proto3" json:"member_incarnation,omitempty"`
 	// Set if the incarnation began with a recovery that did not take ownership. Since version 12.
-	Recovered     *Recovered `protobuf:"bytes,16,opt,name=recovered,proto3" json:"recovered,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Recovered *Recovered `protobuf:"bytes,16,opt,name=recovered,proto3" json:"recovered,omitempty"`
+	// While an upgraded cluster's tag history is being indexed by digest, the key of the first entry that may not be indexed. Since
+	// version 12.
+	UnindexedHistory []byte `protobuf:"bytes,17,opt,name=unindexed_history,json=unindexedHistory,proto3" json:"unindexed_history,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *System) Reset() {
@@ -1088,6 +1091,13 @@ func (x *System) GetMemberIncarnation() uint64 {
 func (x *System) GetRecovered() *Recovered {
 	if x != nil {
 		return x.Recovered
+	}
+	return nil
+}
+
+func (x *System) GetUnindexedHistory() []byte {
+	if x != nil {
+		return x.UnindexedHistory
 	}
 	return nil
 }
@@ -5398,7 +5408,7 @@ const file_pontoon_meta_v1_state_proto_rawDesc = "" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12!\n" +
 	"\fcluster_time\x18\x02 \x01(\x03R\vclusterTime\x12\x1b\n" +
 	"\twall_time\x18\x03 \x01(\x03R\bwallTime\x12\x14\n" +
-	"\x05actor\x18\x04 \x01(\tR\x05actor\"\xc3\x04\n" +
+	"\x05actor\x18\x04 \x01(\tR\x05actor\"\xf0\x04\n" +
 	"\x06System\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x14\n" +
@@ -5418,7 +5428,8 @@ const file_pontoon_meta_v1_state_proto_rawDesc = "" +
 	"\tunmetered\x18\x0e \x01(\fR\tunmetered\x12\x1c\n" +
 	"\tunordered\x18\x0f \x01(\fR\tunordered\x12.\n" +
 	"\x12member_incarnation\x18\xe0\x03 \x01(\x04R\x11memberIncarnation\x128\n" +
-	"\trecovered\x18\x10 \x01(\v2\x1a.pontoon.meta.v1.RecoveredR\trecovered\"9\n" +
+	"\trecovered\x18\x10 \x01(\v2\x1a.pontoon.meta.v1.RecoveredR\trecovered\x12+\n" +
+	"\x11unindexed_history\x18\x11 \x01(\fR\x10unindexedHistory\"9\n" +
 	"\tRecovered\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12\x16\n" +
 	"\x06paused\x18\x02 \x01(\bR\x06paused\"\xf7\x01\n" +
