@@ -194,7 +194,8 @@ func (s *Listing) count(ctx context.Context, page []ListedLayer) error {
 				health.Progress(ctx)
 				fault, err := s.Reader.Check(ctx, s.Store, l.Layer)
 				missing[i] = fault != paced.Intact || err != nil
-				if blobs.IsUnreadable(err) {
+				knownToFail := l.suspect && ctx.Err() == nil // Its error says nothing about the rest of the store.
+				if knownToFail || blobs.IsUnreadable(err) {
 					return nil
 				}
 				return err

@@ -273,6 +273,20 @@ func TestAMissingRegionalCopyIsNoRedirectTarget(t *testing.T) {
 	})
 }
 
+func TestALayerThatKeepsFailingDoesNotFailTheListingOfItsStore(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *testCluster) {
+		l := c.push(10)
+		finding := &metav1.ScrubFinding{Digest: l.packed(), Store: primaryName, Key: l.Key, Fault: metav1.ScrubFault_SCRUB_FAULT_ERROR}
+		c.do(&metav1.Command{Kind: &metav1.Command_NoteScrub{NoteScrub: &metav1.NoteScrub{Findings: []*metav1.ScrubFinding{finding}}}})
+		failing := blobstest.NewFaulty(c.primary.Store, blobstest.Fault{Action: "open", Before: blobs.ErrUnavailable})
+		store := &Listing{Store: failing, Reader: unlimited}
+		check(t, ListCopies(t.Context(), c, primaryName, []*Listing{store}, func([]ListedLayer) error { return nil }))
+		if store.Err != nil || store.Missing != 1 {
+			t.Errorf("got %d missing layers and %v, want one and no error", store.Missing, store.Err)
+		}
+	})
+}
+
 func TestAStoreThatCannotBeWrittenIsTheLastTarget(t *testing.T) {
 	withRegions(t, testTransit, "eu1", func(t *testing.T, c *testRegions) {
 		c.addAll()
