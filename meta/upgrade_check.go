@@ -152,7 +152,8 @@ func (v *View) rulesDeletingSomeTags(int64) (names []string) {
 		rules = append(rules, v.rules.ProjectPolicy(project).GetRules()...)
 	}
 	for _, rule := range rules {
-		if len(rule.GetTags()) > 0 && policy.RoleHas(rule.GetRole(), policy.Delete) {
+		isLimited := len(rule.GetTags()) > 0 && !policy.MatchesTag(rule.GetTags(), policy.AllTags)
+		if isLimited && policy.RoleHas(rule.GetRole(), policy.Delete) {
 			names = append(names, rule.GetName())
 		}
 	}

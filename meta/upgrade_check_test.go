@@ -17,8 +17,9 @@ func keepRuleFor(repositories string) string {
 	return `set_retention {policy {rules {name: "r" repositories: [` + repositories + `] tags: "*" keep_always: true}}}`
 }
 
-func ruleForDevTags(role string) string {
-	return `apply_policy {revision: 1 sections: "rules" policy {rules {name: "r" who: "user:ann" repositories: "**" tags: "dev-*" role: "` + role + `"}}}`
+func ruleForTags(tags, role string) string {
+	const rule = `name: "r" who: "user:ann" repositories: "**"`
+	return fmt.Sprintf(`apply_policy {revision: 1 sections: "rules" policy {rules {%s tags: %q role: %q}}}`, rule, tags, role)
 }
 
 // expectUpgradeFinding checks that the only finding names these objects, or that there is none.
@@ -62,8 +63,9 @@ func TestTheUpgradeCheckNamesAffectedObjects(t *testing.T) {
 		"project's retention":  {"", []string{admin, byAnn + keepRuleFor(`"a/**"`)}},
 		"anonymous pushes":     {"pushes to **", []string{forbid, rule("anonymous", "developer")}},
 		"anonymous pulls":      {"", []string{forbid, rule("anonymous", "viewer")}},
-		"deletes some tags":    {"r", []string{ruleForDevTags("maintainer")}},
-		"pushes some tags":     {"", []string{ruleForDevTags("developer")}},
+		"deletes some tags":    {"r", []string{ruleForTags("dev-*", "maintainer")}},
+		"deletes all tags":     {"", []string{ruleForTags("*", "maintainer")}},
+		"pushes some tags":     {"", []string{ruleForTags("dev-*", "developer")}},
 		"stored option": {`"allow_pushes" in the registry-wide policies`, []string{
 			`set_verdict_policy {policy {gates {name: "g" repositories: "**" severity: SEVERITY_HIGH refuse_pulls: true allow_pushes: true}}}`}},
 	} {
