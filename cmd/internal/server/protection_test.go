@@ -15,6 +15,7 @@ import (
 
 	"github.com/pontoon-registry/pontoon/blobs"
 	"github.com/pontoon-registry/pontoon/blobs/s3"
+	"github.com/pontoon-registry/pontoon/cmd/config"
 	"github.com/pontoon-registry/pontoon/cmd/internal/bucket"
 	"github.com/pontoon-registry/pontoon/cmd/internal/protection"
 	"github.com/pontoon-registry/pontoon/meta"
@@ -101,6 +102,24 @@ func TestTheRulesOfAnImportedBucketCountIfTheyMatchItsLayers(t *testing.T) {
 		p, err := r.inspectImported(t.Context(), c.Stores[0], protection.Placement{})
 		if (err != nil) != wantProblem || p.RulesUnread {
 			t.Errorf("prefix %q: got %+v, %v", prefix, p, err)
+		}
+	}
+}
+
+// The server responds as in https://docs.aws.amazon.com/AmazonS3/latest/API/API_ListObjectsV2.html.
+func TestABucketOfTheSameNameHasTheBackupsOnlyIfItListsThem(t *testing.T) {
+	for contents, want := range map[string]bool{"": false, "<Contents><Key>b/pontoon-backup/c0/x</Key><Size>1</Size></Contents>": true} {
+		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			fmt.Fprintf(w, "<ListBucketResult><IsTruncated>false</IsTruncated>%s</ListBucketResult>", contents)
+		}))
+		t.Cleanup(server.Close)
+		const bucket = "bucket: pontoon, region: us-east-1, accesskey: a, secretkey: b, forcepathstyle: true"
+		c := parseConfig(t, "version: 0.1\nstorage: {s3: {"+bucket+", regionendpoint: '"+server.URL+"'}}\n"+
+			"backup: {enabled: true, s3: {"+bucket+", rootdirectory: /b, regionendpoint: 'http://127.0.0.1:1'}}")
+		c.Regions = []config.RegionConfig{{Name: "eu", Storage: c.Storage}}
+		r := &registry{cfg: c.Config}
+		if got := r.BackupsInRegion(t.Context(), "eu"); got != want {
+			t.Errorf("listing %q: got %v", contents, got)
 		}
 	}
 }

@@ -11,8 +11,10 @@ import (
 
 	"github.com/pontoon-registry/pontoon/blobs"
 	"github.com/pontoon-registry/pontoon/blobs/paced"
+	"github.com/pontoon-registry/pontoon/cluster/backup"
 	"github.com/pontoon-registry/pontoon/cluster/replica"
 	"github.com/pontoon-registry/pontoon/cmd/config"
+	"github.com/pontoon-registry/pontoon/cmd/internal/bucket"
 	"github.com/pontoon-registry/pontoon/cmd/internal/jobs"
 	"github.com/pontoon-registry/pontoon/cmd/internal/protection"
 	"github.com/pontoon-registry/pontoon/meta"
@@ -171,7 +173,31 @@ func (r *registry) ImportedInRegion(ctx context.Context, region string) (names [
 
 // BackupsInRegion implements admin.Inventory.
 func (r *registry) BackupsInRegion(ctx context.Context, region string) bool {
-	return r.cfg.Backup.Enabled && r.cfg.Backup.OwnLocation() && r.regionContains(ctx, region, r.cfg.BackupLocation(), "")
+	location := r.cfg.BackupLocation()
+	if !r.cfg.Backup.Enabled || !r.cfg.Backup.OwnLocation() || !r.regionContains(ctx, region, location, "") {
+		return false
+	}
+	own, _ := r.cfg.Region(region)
+	if !location.IsBucket() || own.Storage.SameBucket(location) {
+		return true
+	}
+	alias, _ := own.Storage.AliasOf(location) // Several servers can have buckets of one name.
+	return mayHaveBackups(ctx, alias)
+}
+
+// mayHaveBackups returns false only if a bucket responds, and has no backups under its root directory.
+func mayHaveBackups(ctx context.Context, location config.StorageConfig) bool {
+	ctx, cancel := context.WithTimeout(ctx, storeRequestTimeout)
+	defer cancel()
+	b, err := bucket.Open(ctx, location.ForBucket())
+	if err != nil {
+		return true
+	}
+	defer func() { _ = b.Close() }() // Nothing was written.
+	for range b.Archive.List(ctx, backup.Prefix, "") {
+		return true // an object or an error
+	}
+	return false
 }
 
 // regionContains reports whether deleting a region's bucket or directory would delete another location. Buckets of one name count
