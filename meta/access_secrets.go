@@ -274,6 +274,9 @@ func (t accounts) revokeSecret(c *metav1.RevokeSecret) (*metav1.Result, error) {
 	if err := t.checkSubject(c.GetSubject()); err != nil {
 		return nil, err
 	}
+	if c.GetLink() {
+		return localUsers(t).revokeLink(c.GetSubject())
+	}
 	secrets := slices.DeleteFunc(t.secretsOf(c.GetSubject()), func(s SecretItem) bool { return c.GetId() != "" && s.ID != c.GetId() })
 	jobs := t.revokeJobs(c.GetSubject(), c.GetId())
 	if len(secrets) == 0 && jobs == 0 && c.GetId() != "" {
@@ -334,8 +337,7 @@ func (t accounts) disableSubject(c *metav1.DisableSubject) (*metav1.Result, erro
 // purgeSubject deletes all rows of a subject, so that a later subject with the same name inherits nothing.
 func (t accounts) purgeSubject(subject string) {
 	t.revokeJobs(subject, "")
-	webhooks(t).disableCreatedBy(subject)
-	mirrors(t).disableCreatedBy(subject)
+	t.stopAutomationsOf(subject)
 	for _, s := range t.secretsOf(subject) {
 		t.dropSecret(s)
 	}

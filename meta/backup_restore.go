@@ -267,6 +267,7 @@ func (r *restorer) copyNewestRanges() {
 	r.version = max(r.version, optionsVersion(m.rules.Policy()), optionsVersion(m.verdicts)) // a lower version would ignore them
 	r.rewriteTombstones(newest, m.rules)
 	r.returnRevocations(newest)
+	r.stopRevokedAutomations(newest)
 }
 
 // rewriteTombstones prevents a restore from bypassing a tag protection (META-10). Clients have seen the tags of the

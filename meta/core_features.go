@@ -56,6 +56,7 @@ const NewestVersion = 12
 //	12 a new incarnation raises the fencing tokens; a recovery pauses the cluster; seals and leftovers; timelines
 //	   collected images enter the trash; restores in caches; former tags limit deletions by digest, and are indexed
 //	   revocations and aliases follow a renamed repository; a new cache covers no alias
+//	   the issuers of links and of the logins of remotes; restores keep mirrors and webhooks revoked
 const (
 	versionOfStart        = 1
 	versionOfRaises       = 2

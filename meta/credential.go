@@ -137,8 +137,7 @@ func (t credentials) storePassword(row, old *metav1.Credential, c *metav1.Creden
 	user := proto.CloneOf(t.tx.user(subject))
 	if old == nil {
 		user = &metav1.User{FullName: c.GetFullName(), Created: t.tx.stamp(), Imported: true}
-		webhooks(t).disableCreatedBy(subject) // see localUsers.create
-		mirrors(t).disableCreatedBy(subject)
+		accounts(t).stopAutomationsOf(subject) // see localUsers.create
 	}
 	if user.GetEmail() == old.GetLogin() {
 		user.Email = row.GetLogin()

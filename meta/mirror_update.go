@@ -33,8 +33,11 @@ func (t mirrors) update(c *metav1.UpdateMirror) (*metav1.Result, error) {
 	if err := cmp.Or(t.tx.mayChangeMirror(m), t.check(name, rule, false)); err != nil {
 		return nil, err
 	}
-	old := m.GetRule()
+	old, previous := m.GetRule(), m.GetMaker()
 	m.Rule, m.Maker, m.Updated, m.Revision = rule, webhooks(t).creator(), t.tx.stamp(), t.tx.index
+	if rule.GetRemote() == old.GetRemote() {
+		t.tx.keepAuthor(previous, m.GetMaker())
+	}
 	switch {
 	case !rule.GetEvents():
 		t.tx.del(mirrorCursor(name))

@@ -10,12 +10,13 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// offboardingFeature declares the commands and events for the objects and roles of a user who leaves.
+// offboardingFeature declares the commands, key range and events for the objects and roles of a user who leaves.
 var offboardingFeature = feature{
 	commands: []commandSpec{
 		command(versionOfRevocations, adminOfAny, withChange(accounts.handOver)),
 		command(versionOfRevocations, adminOfAll, withChange(accounts.removeRoles)),
 	},
+	ranges: []keyRange{{rangeRevokedCreator, "revoked creator", restoreDrop}}, // a restore applies the rows of the newest state
 	actions: actionNames{
 		metav1.Action_ACTION_HAND_OVER_OBJECT: "object.handover",
 		metav1.Action_ACTION_STOP_OBJECT:      "object.stop",
@@ -30,7 +31,7 @@ type Automation struct {
 	Kind               metav1.ObjectKind
 	Name, Repositories string
 	Creator            *metav1.WebhookMaker
-	// Admins are the patterns that a user must administer to create the object.
+	// Admins are the patterns that a user must administer to create the object. The widest is last.
 	Admins []string
 	mirror *metav1.Mirror
 }
@@ -116,7 +117,7 @@ func (t accounts) handOver(c *metav1.HandOver) (*metav1.Result, error) {
 			return nil, err
 		}
 	}
-	return nil, nil
+	return nil, t.revokeCreatorInScope(c.GetRevokedSubject(), c.GetRevokedRepositories())
 }
 
 // successor returns the new creator of an object that needs an admin of the patterns. The creator is limited to these patterns,
@@ -148,6 +149,9 @@ func (t accounts) handOverAutomation(c *metav1.HandOver, name *metav1.Automation
 	case x.Creator.GetSubject() != name.GetCreator():
 		return conflict(metav1.Noun_NOUN_NAME, "%s: was changed at the same time: try again", label)
 	}
+	if c.GetRevokedSubject() != "" {
+		t.recordRevokedCreator(name.GetCreator(), x.Repositories, x.Admins[len(x.Admins)-1])
+	}
 	next := proto.CloneOf(x.Creator)
 	event := &metav1.Event{Repository: x.Repositories, Subject: storedObjectLabel(x.Kind, x.Name) + " of " + name.GetCreator()}
 	if c.GetSuccessor() == "" {
@@ -171,6 +175,14 @@ func (t accounts) handOverAutomation(c *metav1.HandOver, name *metav1.Automation
 	}
 	t.tx.event(event)
 	return nil
+}
+
+// keepAuthor records who chose the target of a mirror or webhook, after an update that replaced the creator but not the target.
+func (t *change) keepAuthor(old, next *metav1.WebhookMaker) {
+	author := cmp.Or(old.GetAuthor(), old.GetSubject())
+	if t.system.GetVersion() >= versionOfScaling && author != next.GetSubject() {
+		next.Author = author
+	}
 }
 
 func (t accounts) handOverSecret(c *metav1.HandOver, name *metav1.SecretName) error {
@@ -202,8 +214,7 @@ func (t accounts) removeRoles(c *metav1.RemoveRoles) (*metav1.Result, error) {
 	if !strings.HasPrefix(subject, policy.KindUser) || policy.CheckSubject(subject) != nil {
 		return nil, invalidField(metav1.Noun_NOUN_POLICY, "subject", "got %.80q, expected user:NAME", subject)
 	}
-	webhooks(t).disableCreatedBy(subject)
-	mirrors(t).disableCreatedBy(subject)
+	t.stopAutomationsOf(subject)
 	t.tx.leaveProjects(subject)
 	t.tx.del(nameKey(nil, rangePersonalProject, subject))
 	if t.tx.rules.Names(subject) {

@@ -200,6 +200,7 @@ func (t remotes) put(c *metav1.PutRemote) (*metav1.Result, error) {
 	if err := t.mayUseNodeCredentials(old, row); err != nil {
 		return nil, err
 	}
+	t.recordIssuers(old, row)
 	row.Changed = t.tx.stamp()
 	t.tx.put(nameKey(nil, rangeRemote, name), row)
 	t.tx.event(&metav1.Event{Action: action, Repository: RemoteOwners(name), Subject: t.eventSubject(row)})

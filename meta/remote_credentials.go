@@ -1,6 +1,9 @@
 package meta
 
 import (
+	"bytes"
+	"slices"
+
 	"google.golang.org/protobuf/proto"
 
 	"github.com/pontoon-registry/pontoon/meta/policy"
@@ -39,9 +42,10 @@ func (t remotes) mayUseNodeCredentials(old, row *metav1.Remote) error {
 // default.
 func restrictedFields(row *metav1.Remote) *metav1.Remote {
 	row = proto.CloneOf(row)
-	row.RequestsPerSecond, row.BytesPerSecond, row.Changed = 0, 0, nil
+	row.RequestsPerSecond, row.BytesPerSecond, row.Changed, row.PasswordIssuers = 0, 0, nil, nil
 	if c := row.GetClientCertificate(); c != nil {
 		c.SealedKey = nil // ResealRemote changes it without a new revision
+		c.KeyIssuers = nil
 	}
 	return row
 }
@@ -66,4 +70,40 @@ func sealedValues(row *metav1.Remote) (values [][]byte) {
 		}
 	}
 	return values
+}
+
+// RemoteIssuers returns the changes in which subjects supplied the present password or client key of a remote. For a value from
+// before version 12, it returns the last change.
+func RemoteIssuers(row *metav1.Remote) []*metav1.Stamp {
+	c := row.GetClientCertificate()
+	return slices.Concat(issuersOf(row, row.GetSealed(), row.GetPasswordIssuers()), issuersOf(row, c.GetSealedKey(), c.GetKeyIssuers()))
+}
+
+func issuersOf(row *metav1.Remote, sealed []byte, recorded []*metav1.Stamp) []*metav1.Stamp {
+	switch {
+	case len(sealed) == 0:
+		return nil
+	case len(recorded) == 0:
+		return []*metav1.Stamp{row.GetChanged()}
+	}
+	return recorded
+}
+
+// recordIssuers updates the issuers of row, which replaces old. old is nil for a new remote.
+func (t remotes) recordIssuers(old, row *metav1.Remote) {
+	if t.tx.system.GetVersion() < versionOfScaling {
+		return
+	}
+	update := func(before, after []byte, issuers []*metav1.Stamp) []*metav1.Stamp {
+		if bytes.Equal(before, after) || len(after) == 0 {
+			return issuersOf(old, after, issuers)
+		}
+		stamp := t.tx.stamp()
+		others := slices.DeleteFunc(issuers, func(s *metav1.Stamp) bool { return s.GetActor() == stamp.GetActor() })
+		return append(others, stamp)
+	}
+	row.PasswordIssuers = update(old.GetSealed(), row.GetSealed(), row.GetPasswordIssuers())
+	if c := row.GetClientCertificate(); c != nil {
+		c.KeyIssuers = update(old.GetClientCertificate().GetSealedKey(), c.GetSealedKey(), c.GetKeyIssuers())
+	}
 }

@@ -174,8 +174,7 @@ func (t localUsers) create(c *metav1.CreateUser) (*metav1.Result, error) {
 	for _, s := range accounts(t).secretsOf(subject) {
 		accounts(t).dropSecret(s)
 	}
-	webhooks(t).disableCreatedBy(subject)
-	mirrors(t).disableCreatedBy(subject)
+	accounts(t).stopAutomationsOf(subject)
 	row := &metav1.User{
 		FullName: c.GetFullName(), Email: c.GetEmail(), Created: t.tx.stamp(), Generation: t.tx.user(subject).GetGeneration(),
 	}

@@ -53,6 +53,16 @@ func (t localUsers) revokeLogins(subject string) {
 
 func (t localUsers) dropLink(subject string) { t.tx.del(nameKey(nil, rangePasswordLink, subject)) }
 
+// revokeLink deletes a user's unused link. The user then needs a reset.
+func (t localUsers) revokeLink(subject string) (*metav1.Result, error) {
+	if t.tx.access().PasswordLink(subject) == nil {
+		return nil, conflict(metav1.Noun_NOUN_SECRET, "%s: has no unused link: it may have been used at the same time", subject)
+	}
+	t.dropLink(subject)
+	t.tx.event(&metav1.Event{Action: metav1.Action_ACTION_REVOKE_SECRET, Subject: subject, Secret: "link"})
+	return countResult(1, false), nil
+}
+
 func (t localUsers) setPassword(subject string, row *metav1.User, p *metav1.Password, keepSession string) error {
 	if err := checkPasswordHash(p); err != nil {
 		return err
@@ -68,6 +78,9 @@ func (t localUsers) setPassword(subject string, row *metav1.User, p *metav1.Pass
 func (t localUsers) reset(subject string, row *metav1.User, link *metav1.PasswordLink, p *metav1.Password) error {
 	if totp := row.GetTotp(); totp != nil {
 		totp.Failures, totp.LockedUntil = 0, 0
+	}
+	if t.tx.system.GetVersion() >= versionOfScaling {
+		row.Issued = t.tx.stamp()
 	}
 	if link == nil && p != nil {
 		return t.setPassword(subject, row, p, "")

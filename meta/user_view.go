@@ -46,6 +46,9 @@ func (a Access) PasswordLink(subject string) *metav1.PasswordLink {
 	return lookup[metav1.PasswordLink](a.r, nameKey(a.r.key[:0], rangePasswordLink, subject))
 }
 
+// RecordsIssuers reports whether the cluster version records the issuers of links, and revocations for later restores.
+func (a Access) RecordsIssuers() bool { return a.system.GetVersion() >= versionOfScaling }
+
 // PasswordSchemes returns the distinct schemes of the local users' passwords. It reads one key for each.
 func (a Access) PasswordSchemes() (schemes []string) {
 	end := prefixKey(nil, rangePasswordScheme+1)

@@ -150,7 +150,11 @@ func (t webhooks) update(c *metav1.UpdateWebhook) (*metav1.Result, error) {
 	w.Format = next.GetFormat()
 	w.Sealed = next.GetSealed()
 	w.Options = next.GetOptions()
+	previous := w.GetMaker()
 	w.Maker, w.Updated = t.creator(), t.tx.index
+	if next.GetMaker() != nil {
+		t.tx.keepAuthor(previous, w.GetMaker())
+	}
 	if p := w.GetProgress(); p != nil { // these describe the previous receiver
 		p.Accepted, p.Failure, p.Failing, p.Hindrance = nil, "", 0, ""
 	}

@@ -162,7 +162,7 @@ func (o *offboarding) plan() ([]*metav1.Command, error) {
 
 func (o *offboarding) warn(warnings ...string) { o.out.Warnings = append(o.out.Warnings, warnings...) }
 
-// revoke returns the commands that revoke the secrets and remove the mappings among the objects, if the request asks for that.
+// revoke returns the commands that revoke the secrets, links and mappings among the objects, if the request asks for that.
 func (o *offboarding) revoke(objects []dependent) (commands []*metav1.Command) {
 	if !o.req.GetRevoke() {
 		return nil
@@ -174,6 +174,10 @@ func (o *offboarding) revoke(objects []dependent) (commands []*metav1.Command) {
 		case dependentSecret:
 			d.State = dependentRevoked
 			commands = append(commands, revocation(policy.KindRobot+d.GetName(), d.GetDetail()))
+		case dependentLink:
+			d.State = dependentRevoked
+			link := &metav1.RevokeSecret{Subject: policy.KindUser + d.GetName(), Link: true}
+			commands = append(commands, &metav1.Command{Kind: &metav1.Command_RevokeSecret{RevokeSecret: link}})
 		case dependentTrust:
 			d.State, changesPolicy = dependentRevoked, true
 			robot, _ := findByName(next.GetRobots(), d.GetName())
@@ -214,10 +218,13 @@ func (o *offboarding) handOver(objects []dependent) ([]*metav1.Command, error) {
 		}
 		patterns = append(patterns, d.admins...)
 	}
-	if len(patterns) == 0 {
+	if o.req.GetRevoke() && o.Access().RecordsIssuers() {
+		c.RevokedSubject, c.RevokedRepositories = o.subject, o.administeredScope()
+	}
+	if len(patterns) == 0 && c.GetRevokedRepositories() == "" {
 		return nil, nil
 	}
-	if o.req.GetDryRun() {
+	if o.req.GetDryRun() && len(patterns) > 0 {
 		o.out.Successors = o.successors(distinct(patterns))
 	}
 	if c.GetSuccessor() == "" && !o.req.GetRevoke() {
@@ -227,6 +234,18 @@ func (o *offboarding) handOver(objects []dependent) ([]*metav1.Command, error) {
 		return nil, meta.SuccessorError(c.GetSuccessor(), pattern)
 	}
 	return []*metav1.Command{{Kind: &metav1.Command_HandOver{HandOver: c}}}, nil
+}
+
+// administeredScope returns the pattern of the request's project or of the registry, or "" if the caller administers only a part.
+func (o *offboarding) administeredScope() string {
+	scope := policy.Everything
+	if o.project != "" {
+		scope = policy.ProjectPattern(o.project)
+	}
+	if !o.rights.Allows(policy.Administer, scope) {
+		return ""
+	}
+	return scope
 }
 
 // notAdministered returns the first pattern that a user cannot administer after the change, or "" if there is none. Apply checks

@@ -6,6 +6,7 @@ import (
 	"math"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/pontoon-registry/pontoon/meta"
 	"github.com/pontoon-registry/pontoon/meta/field"
@@ -18,6 +19,7 @@ import (
 const (
 	dependentMirror, dependentWebhook                = "mirror", "webhook"
 	dependentSecret, dependentTrust, dependentRemote = "secret", "trust", "remote"
+	dependentLink, dependentUser                     = "link", "user"
 
 	dependentActive, dependentStopped     = "active", "stopped"
 	dependentHandedOver, dependentRevoked = "handed_over", "revoked"
@@ -74,7 +76,8 @@ func (d departure) dependents() (out []dependent, err error) {
 		}
 	}
 	remotes, remotesErr := d.remoteCredentials()
-	return slices.Concat(out, credentials, remotes), cmp.Or(err, remotesErr)
+	users, usersErr := d.userCredentials()
+	return slices.Concat(out, credentials, remotes, users), cmp.Or(err, remotesErr, usersErr)
 }
 
 // robotCredentials returns the valid secrets and the mappings of robots that the subject created or is responsible for.
@@ -111,19 +114,56 @@ func (d departure) robotCredentials() (out []dependent, err error) {
 	return out, err
 }
 
-// remoteCredentials returns the remotes with a login that the subject saved last. Only the other registry can revoke such a login.
+// remoteCredentials returns the remotes with a login that the subject supplied. Only the other registry can revoke such a login.
 func (d departure) remoteCredentials() (out []dependent, err error) {
 	all, err := d.Remotes()
 	for _, r := range all {
-		name, author := r.GetName(), r.GetChanged().GetActor()
-		hasLogin := len(r.GetSealed()) > 0 || r.GetClientCertificate() != nil
+		name, author := r.GetName(), d.leavingActor(meta.RemoteIssuers(r)...)
 		inScope := d.project == "" || policy.InProject(d.project, name)
-		if hasLogin && inScope && d.rights.Allows(policy.Review, meta.RemoteOwners(name)) && d.leaves(author) {
+		if author != "" && inScope && d.rights.Allows(policy.Review, meta.RemoteOwners(name)) {
 			shown := &adminv1.Dependent{Kind: dependentRemote, Name: name, Detail: r.GetUrl(), Owner: author, State: dependentActive}
 			out = append(out, dependent{Dependent: shown})
 		}
 	}
 	return out, err
+}
+
+// userCredentials returns the unused links that the subject issued, and the other local users whom the subject created or reset.
+// Such a user cannot be revoked, because nothing shows whether the subject or the rightful holder has used the link.
+func (d departure) userCredentials() (out []dependent, err error) {
+	if d.project != "" || !d.rights.Allows(policy.Review, policy.Everything) {
+		return nil, nil
+	}
+	access, now := d.Access(), time.Now().UnixNano()
+	err = access.EachUser(func(subject string, u *metav1.User) bool {
+		issuer := d.leavingActor(u.GetIssued(), u.GetCreated())
+		if issuer == "" || subject == d.subject || access.IsDisabled(subject) {
+			return true
+		}
+		shown := &adminv1.Dependent{
+			Kind: dependentUser, Name: strings.TrimPrefix(subject, policy.KindUser), Detail: u.GetEmail(),
+			Owner: issuer, State: dependentActive,
+		}
+		hasLink := access.PasswordLink(subject).GetExpires() > now
+		if hasLink && d.leavingActor(u.GetIssued()) != "" {
+			shown.Kind = dependentLink
+			out = append(out, dependent{Dependent: shown, admins: []string{policy.Everything}})
+		} else {
+			out = append(out, dependent{Dependent: shown})
+		}
+		return true
+	})
+	return out, err
+}
+
+// leavingActor returns the first actor of the changes that leaves, or "" if none does.
+func (d departure) leavingActor(changes ...*metav1.Stamp) string {
+	for _, change := range changes {
+		if actor := change.GetActor(); d.leaves(actor) {
+			return actor
+		}
+	}
+	return ""
 }
 
 // demotionWarnings describes the dependents if the subject is a member who loses the admin role.
@@ -238,5 +278,8 @@ func dependentWarnings(subject string, all []dependent) (out []string) {
 	report(dependentMirror, "replication rules that keep running, and whose remote "+subject+" may have chosen", dependentActive)
 	report(dependentWebhook, "webhooks that keep running, and whose receiver "+subject+" may have chosen", dependentActive)
 	report(dependentRemote, "remotes whose login "+subject+" may know (change it in the other registry)", dependentActive)
+	report(dependentLink, "users with a valid password link that "+subject+" has seen (`pontoon user reset NAME` replaces it)",
+		dependentActive)
+	report(dependentUser, "users that "+subject+" created or reset (check that the right person has each account)", dependentActive)
 	return out
 }

@@ -89,10 +89,14 @@ func (n *Notifier) PrepareUpdate(
 	if stored, err := n.resolveTarget(old); err == nil { // an update may replace a target that cannot be decrypted
 		storedURL = stored.URL
 	}
-	if row, err = n.prepare(ctx, merged, storedURL); err == nil {
-		row.Created, row.Updated = old.GetCreated(), old.GetUpdated()
+	if row, err = n.prepare(ctx, merged, storedURL); err != nil {
+		return nil, err
 	}
-	return row, err
+	row.Created, row.Updated = old.GetCreated(), old.GetUpdated()
+	if merged.GetTarget().GetUrl() == storedURL {
+		row.Maker = &metav1.WebhookMaker{Subject: old.GetMaker().GetSubject()}
+	}
+	return row, nil
 }
 
 // mergeTarget returns the target after an update. Nobody can read the stored secret and headers, so they are never

@@ -183,3 +183,22 @@ func TestNewLeaderDoesNotReplayEventsSkippedBeforeAnUpdate(t *testing.T) {
 		w.wantDelivered("one", "")
 	})
 }
+
+func TestUpdateRecordsWhoChoseTheReceiver(t *testing.T) {
+	withHarness(t, func(w *harness) {
+		w.do(annPolicy, 0, "admin")
+		w.create("a/one", `subject: "user:ann"`)
+		for _, step := range [][2]string{
+			{`fields: "tags" options {tags: "v*"}`, "user:ann"},
+			{`fields: "url" target {url: "https://one/other"}`, ""},
+		} {
+			w.must(w.update("a/one", step[0]))
+			v := w.State().View()
+			row, err := v.Webhooks().Named("a/one")
+			v.Close()
+			if got := row.GetMaker().GetAuthor(); err != nil || got != step[1] {
+				t.Errorf("%s: got the author %q, %v", step[0], got, err)
+			}
+		}
+	})
+}

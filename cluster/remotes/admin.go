@@ -55,6 +55,9 @@ func (r *Remotes) Prepare(ctx context.Context, current *metav1.Remote, s *adminv
 }
 
 func (r *Remotes) setPassword(row, current *metav1.Remote, s *adminv1.RemoteSettings) (err error) {
+	if s.Password != nil && !r.HasSecret(current, "password", s.GetPassword()) {
+		row.PasswordIssuers = nil
+	}
 	switch {
 	case s.Password == nil && len(row.GetSealed()) > 0 && sealPurpose(row) != sealPurpose(current):
 		err = field.See(errors.New("the stored password is not reused for a different URL or user: "+

@@ -66,6 +66,9 @@ func (r *Remotes) setCertificate(row, current *metav1.Remote, s *adminv1.RemoteS
 	row.ClientCertificate = &metav1.RemoteCertificate{
 		Chain: encoded, Subject: fmt.Sprintf("%.200s", subject), NotAfter: leaf.NotAfter.Unix(),
 	}
+	if r.HasSecret(current, "client_key", string(key)) {
+		row.ClientCertificate.KeyIssuers = current.GetClientCertificate().GetKeyIssuers()
+	}
 	row.ClientCertificate.SealedKey, err = r.cfg.Keys.Seal(keyPurpose(row), key)
 	return err
 }

@@ -271,3 +271,32 @@ func TestUpdateKeepsTokensAndBudget(t *testing.T) {
 		}
 	})
 }
+
+func TestIssuersAreRecordedUntilTheSecretChanges(t *testing.T) {
+	withHarness(t, remotetest.Options{}, func(w *harness) {
+		admins := &metav1.Rule{Name: "admins", Who: []string{"user:ann", "user:ben", "user:cat", "user:dan"}, Role: "admin", Repositories: []string{"**"}}
+		apply := &metav1.ApplyPolicy{Sections: []string{"rules"}, Policy: &metav1.Policy{Rules: []*metav1.Rule{admins}}}
+		_, err := w.Propose(w.t.Context(), &metav1.Command{Kind: &metav1.Command_ApplyPolicy{ApplyPolicy: apply}})
+		w.must(err)
+		ca := trusttest.New(w.t, "clients", nil)
+		first, second := certificateSettings(issue(ca)), certificateSettings(issue(ca))
+		for _, step := range []struct{ user, settings, want string }{
+			{"ann", first + `user: "u" password: "one"`, "[ann ann]"},
+			{"ben", `bytes_per_second: 1000000`, "[ann ann]"},
+			{"ben", first + `user: "v" password: "one"`, "[ann ben ann ben]"},
+			{"cat", `password: "two"`, "[cat ann ben]"},
+			{"dan", second, "[cat dan]"},
+			{"ann", `user: "" password: "" client_certificate: ""`, "[]"},
+		} {
+			w.actor = &metav1.Actor{Name: "user:" + step.user, Subject: "user:" + step.user, Method: "htpasswd"}
+			w.must(w.set("hub", step.settings))
+			var got []string
+			for _, change := range meta.RemoteIssuers(w.row("hub")) {
+				got = append(got, strings.TrimPrefix(change.GetActor(), "user:"))
+			}
+			if fmt.Sprint(got) != step.want {
+				t.Errorf("after %.40q by %s: got %v, want %s", step.settings, step.user, got, step.want)
+			}
+		}
+	})
+}

@@ -36,6 +36,9 @@ const (
 // harness is a ledger, three nodes and a registry. Every connection is a pipe to that registry; no socket is opened.
 type harness struct {
 	*meta.Solo
+	// actor is the author of the changes that set makes.
+	actor *metav1.Actor
+
 	t         *testing.T
 	secret    string
 	keys      *trust.Trust
@@ -171,7 +174,10 @@ func (w *harness) set(name, settings string) error {
 	w.must(prototext.Unmarshal([]byte(settings), s))
 	row, err := w.nodes[0].Prepare(w.t.Context(), current, s)
 	if err == nil {
-		_, err = w.Propose(w.t.Context(), &metav1.Command{Kind: &metav1.Command_PutRemote{PutRemote: &metav1.PutRemote{Remote: row, Revision: current.GetChanged().GetIndex()}}})
+		_, err = w.Propose(w.t.Context(), &metav1.Command{
+			Envelope: &metav1.Envelope{Actor: w.actor},
+			Kind:     &metav1.Command_PutRemote{PutRemote: &metav1.PutRemote{Remote: row, Revision: current.GetChanged().GetIndex()}},
+		})
 	}
 	return err
 }

@@ -40,7 +40,8 @@ func (f *offboardFlags) addTo(cmd *cobra.Command) {
 
 func addRevokeFlags(cmd *cobra.Command, req *adminv1.OffboardRequest) {
 	cmd.Flags().BoolVar(&req.Revoke, "revoke", false,
-		"revoke the robot credentials that the user created, and stop the replication rules and webhooks that are not handed over")
+		"revoke the robot credentials and password links that the user created, "+
+			"and stop the replication rules and webhooks that are not handed over")
 	cmd.Flags().BoolVar(&req.DryRun, "dry-run", false, "show what would stop and what would keep its access, without changing anything")
 }
 
@@ -151,11 +152,11 @@ func (a *app) askAboutDependents(cmd *cobra.Command, req *adminv1.OffboardReques
 	if len(preview.GetSuccessors()) > 0 {
 		req.HandOver = ask("Hand over to (empty for nobody): ")
 	}
-	isCredential := func(d *adminv1.Dependent) bool { return d.GetKind() == "secret" || d.GetKind() == "trust" }
+	isCredential := func(d *adminv1.Dependent) bool { return slices.Contains([]string{"secret", "trust", "link"}, d.GetKind()) }
 	if req.GetHandOver() == "" {
 		req.Revoke = agrees("Stop and revoke these objects?")
 	} else if slices.ContainsFunc(preview.GetDependents(), isCredential) {
-		req.Revoke = agrees("Revoke the robot credentials?")
+		req.Revoke = agrees("Revoke the credentials?")
 	}
 	if !agrees("Continue?") {
 		return &exitError{exitFailure, errors.New("nothing was changed")}

@@ -85,7 +85,9 @@ func (a *app) writeUserAccess(w io.Writer, res *adminv1.DescribeUserResponse) {
 // dependentHeader lacks the name of the last column.
 const dependentHeader = "OBJECT\tNAME\tDETAIL\tOWNER\t"
 
-var dependentKinds = map[string]string{"mirror": "replication rule", "secret": "robot secret", "trust": "robot trust"}
+var dependentKinds = map[string]string{
+	"mirror": "replication rule", "secret": "robot secret", "trust": "robot trust", "link": "password link", "user": "local user",
+}
 
 func dependentRows(all []*adminv1.Dependent, state func(*adminv1.Dependent) string) (rows [][]string) {
 	for _, d := range all {

@@ -13,6 +13,8 @@ const PausedAfterRestore Invariant = "a restored cluster is paused until it is r
 type snapshot struct {
 	content Content
 	taken   time.Duration
+	// revoked has the flags of the mirrors and webhooks in content whose creators were revoked later.
+	revoked []*bool
 }
 
 func backupFeature() Feature {
@@ -37,7 +39,7 @@ func backupFeature() Feature {
 }
 
 func backUp(s *Site, p *Prediction, _ Op) {
-	p.Commit = func(Result) { s.backup = &snapshot{clone(s.Content), s.world.Now} }
+	p.Commit = func(Result) { s.backup = &snapshot{content: clone(s.Content), taken: s.world.Now} }
 }
 
 // restoreBackup restores the last snapshot into a new cluster. Mode latest also replays the archived log.
@@ -47,7 +49,7 @@ func restoreBackup(s *Site, p *Prediction, op Op) {
 	}
 	p.Commit = func(Result) {
 		if op.Mode == "latest" {
-			s.backup = &snapshot{s.Content, s.world.Now}
+			s.backup = &snapshot{content: s.Content, taken: s.world.Now}
 		}
 		for repo, r := range s.Repos {
 			for name, tag := range r.Tags {
@@ -57,6 +59,7 @@ func restoreBackup(s *Site, p *Prediction, op Op) {
 			}
 		}
 		s.returnRevocations()
+		s.keepCreatorsRevoked()
 		s.Content = s.backup.content
 		for key := range s.Tombstones {
 			repo, tag, _ := strings.Cut(key, ":")

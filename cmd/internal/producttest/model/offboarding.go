@@ -61,6 +61,10 @@ func offboard(s *Site, p *Prediction, op Op) {
 		if len(mirrors)+len(secrets) > 0 {
 			s.touchAll("offboarding")
 		}
+		if op.N == 1 {
+			s.revokeInBackup(op)
+			s.revokeLinks(op)
+		}
 		for _, m := range mirrors {
 			if op.Name != "" {
 				m.setCreator(op.Name)
@@ -81,6 +85,59 @@ func offboard(s *Site, p *Prediction, op Op) {
 	}
 }
 
+// revokeLinks ends the password links that Subject issued. They belong to no project.
+func (s *Site) revokeLinks(op Op) {
+	for _, a := range s.Accounts {
+		if op.Project == "" && a.LinkIssuer == op.Subject {
+			a.Link = ""
+		}
+	}
+}
+
+// revokeInBackup notes the mirrors and webhooks that Subject has in the backup, and that the caller may stop.
+func (s *Site) revokeInBackup(op Op) {
+	if s.backup == nil {
+		return
+	}
+	revoke := func(project, creator, admins string, revoked *bool) {
+		inScope := op.Project == "" || op.Project == project
+		if inScope && "user:"+creator == op.Subject && s.can(op.User, "administer", admins) {
+			s.backup.revoked = append(s.backup.revoked, revoked)
+		}
+	}
+	for project, m := range s.backup.content.Mirrors {
+		revoke(project, m.Creator, m.admins(project), &m.Revoked)
+	}
+	for name, h := range s.backup.content.Webhooks {
+		revoke(projectOf(name), h.Creator, h.Repos, &h.Revoked)
+	}
+}
+
+// keepCreatorsRevoked stops the mirrors and webhooks of the backup that is being restored, if their creators were revoked later.
+func (s *Site) keepCreatorsRevoked() {
+	for _, revoked := range s.backup.revoked {
+		*revoked = true
+	}
+	for project, m := range s.backup.content.Mirrors {
+		if later := s.Mirrors[project]; later != nil && later.Revoked && later.Creator == m.Creator {
+			m.Revoked = true
+		}
+	}
+	for name, h := range s.backup.content.Webhooks {
+		if later := s.Webhooks[name]; later != nil && later.Revoked && later.Creator == h.Creator {
+			h.Revoked = true
+		}
+	}
+}
+
+// admins returns the pattern that a user must administer to hand the mirror of a project over.
+func (m *Mirror) admins(project string) string {
+	if m.Remote == Remote {
+		return "**"
+	}
+	return project + "/**"
+}
+
 // dependents returns the objects that an offboarding changes, and predicts an error unless the successor administers them.
 func (s *Site) dependents(p *Prediction, op Op) (mirrors []*Mirror, secrets []*Secret) {
 	inScope := func(project string) bool { return op.Project == "" || op.Project == project }
@@ -90,10 +147,8 @@ func (s *Site) dependents(p *Prediction, op Op) (mirrors []*Mirror, secrets []*S
 		}
 	}
 	for _, project := range filter(keys(s.Mirrors), inScope) {
-		m, pattern := s.Mirrors[project], project+"/**"
-		if m.Remote == Remote {
-			pattern = "**"
-		}
+		m := s.Mirrors[project]
+		pattern := m.admins(project)
 		if "user:"+m.Creator == op.Subject && s.can(op.User, "administer", pattern) {
 			checkSuccessor(pattern)
 			mirrors = append(mirrors, m)

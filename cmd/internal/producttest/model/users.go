@@ -31,6 +31,7 @@ var (
 type Account struct {
 	Deleted        bool
 	Password, Link string
+	LinkIssuer     string
 	Tried          []string      // every password that the name has had
 	LinkUntil      time.Duration // 0 means after the run
 	Enrolled       bool
@@ -133,7 +134,7 @@ func createUser(s *Site, p *Prediction, op Op) {
 		p.Refuse(Revocation, Refused)
 	}
 	p.Commit = func(Result) {
-		a := &Account{Link: op.From, LinkUntil: s.expiry(op)}
+		a := &Account{Link: op.From, LinkIssuer: s.subject(op.User), LinkUntil: s.expiry(op)}
 		if former := s.Accounts[op.Name]; former != nil {
 			a.Tried = former.Tried
 		}
@@ -167,6 +168,7 @@ func resetPassword(s *Site, p *Prediction, op Op) {
 	a := s.administerUser(p, op)
 	p.Commit = func(Result) {
 		a.Password, a.Link, a.LinkUntil = "", op.From, s.expiry(op)
+		a.LinkIssuer = s.subject(op.User)
 		s.endLogins(op.Name)
 	}
 }

@@ -1449,7 +1449,9 @@ type WebhookSpec struct {
 	// The limit of one request, from 1 second to 5 minutes. Defaults to 10 seconds.
 	Timeout *durationpb.Duration `protobuf:"bytes,9,opt,name=timeout,proto3" json:"timeout,omitempty"`
 	// Also send tag.push for restored tags, and for the tags of signatures, attestations and referrers.
-	AllPushes     bool `protobuf:"varint,10,opt,name=all_pushes,json=allPushes,proto3" json:"all_pushes,omitempty"`
+	AllPushes bool `protobuf:"varint,10,opt,name=all_pushes,json=allPushes,proto3" json:"all_pushes,omitempty"`
+	// Connect through the proxy in the node's HTTPS_PROXY or HTTP_PROXY. Only a registry-wide admin can save such a webhook.
+	HttpProxy     bool `protobuf:"varint,11,opt,name=http_proxy,json=httpProxy,proto3" json:"http_proxy,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1550,6 +1552,13 @@ func (x *WebhookSpec) GetTimeout() *durationpb.Duration {
 func (x *WebhookSpec) GetAllPushes() bool {
 	if x != nil {
 		return x.AllPushes
+	}
+	return false
+}
+
+func (x *WebhookSpec) GetHttpProxy() bool {
+	if x != nil {
+		return x.HttpProxy
 	}
 	return false
 }
@@ -2490,7 +2499,7 @@ const file_pontoon_admin_v1_object_proto_rawDesc = "" +
 	"MirrorSpec\x12/\n" +
 	"\x04rule\x18\x01 \x01(\v2\x1b.pontoon.meta.v1.MirrorRuleR\x04rule\x12\x1b\n" +
 	"\x06paused\x18\x02 \x01(\bH\x00R\x06paused\x88\x01\x01B\t\n" +
-	"\a_paused\"\x90\x03\n" +
+	"\a_paused\"\xaf\x03\n" +
 	"\vWebhookSpec\x12\"\n" +
 	"\frepositories\x18\x01 \x01(\tR\frepositories\x12\x18\n" +
 	"\aactions\x18\x02 \x03(\tR\aactions\x12\x16\n" +
@@ -2504,7 +2513,9 @@ const file_pontoon_admin_v1_object_proto_rawDesc = "" +
 	"\atimeout\x18\t \x01(\v2\x19.google.protobuf.DurationR\atimeout\x12\x1d\n" +
 	"\n" +
 	"all_pushes\x18\n" +
-	" \x01(\bR\tallPushes\"i\n" +
+	" \x01(\bR\tallPushes\x12\x1d\n" +
+	"\n" +
+	"http_proxy\x18\v \x01(\bR\thttpProxy\"i\n" +
 	"\rExemptionSpec\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x120\n" +

@@ -366,8 +366,10 @@ type Dependent struct {
 	//   - secret: a robot's secret.
 	//   - trust: a robot's mapping of ID tokens.
 	//   - remote: a remote with a password or a client certificate.
+	//   - link: a local user's unused invitation or reset link.
+	//   - user: a local user whom the subject created, or whose link the subject has seen.
 	Kind string `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
-	// The name of the object. For a secret or a mapping, the name of the robot.
+	// The name of the object. For a secret or a mapping, the name of the robot. For a link, the name of its user.
 	Name string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
 	// The repositories of a replication rule or webhook, the ID of a secret, the claims of a mapping, or the URL of a remote.
 	Detail string `protobuf:"bytes,3,opt,name=detail,proto3" json:"detail,omitempty"`
@@ -462,8 +464,8 @@ type OffboardRequest struct {
 	Project string `protobuf:"bytes,3,opt,name=project,proto3" json:"project,omitempty"`
 	// The name of the user who takes over the objects. The user must already administer them, and gains no role.
 	HandOver string `protobuf:"bytes,4,opt,name=hand_over,json=handOver,proto3" json:"hand_over,omitempty"`
-	// Revoke the robot secrets and mappings that the subject created. Without hand_over, also stop the subject's replication
-	// rules and webhooks until an admin updates them or hands them over.
+	// Revoke the robot secrets, mappings and password links that the subject created. Without hand_over, also stop the subject's
+	// replication rules and webhooks until an admin updates them or hands them over.
 	Revoke bool `protobuf:"varint,5,opt,name=revoke,proto3" json:"revoke,omitempty"`
 	// For deleting: also remove the name from all projects, groups and rules. A local user's roles are always removed.
 	RemoveRoles bool `protobuf:"varint,6,opt,name=remove_roles,json=removeRoles,proto3" json:"remove_roles,omitempty"`

@@ -122,7 +122,9 @@ type WebhookOptions struct {
 	Timeout *durationpb.Duration `protobuf:"bytes,3,opt,name=timeout,proto3" json:"timeout,omitempty"`
 	// Also send tag.push for deleted tags that were restored, and for the tags of signatures, attestations and referrers.
 	// A webhook with the action tag.delete, manifest.push or manifest.delete always sends these.
-	AllPushes     bool `protobuf:"varint,4,opt,name=all_pushes,json=allPushes,proto3" json:"all_pushes,omitempty"`
+	AllPushes bool `protobuf:"varint,4,opt,name=all_pushes,json=allPushes,proto3" json:"all_pushes,omitempty"`
+	// Connect through the proxy in the node's HTTPS_PROXY or HTTP_PROXY. Only a registry-wide admin can save such a webhook.
+	HttpProxy     bool `protobuf:"varint,5,opt,name=http_proxy,json=httpProxy,proto3" json:"http_proxy,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -181,6 +183,13 @@ func (x *WebhookOptions) GetTimeout() *durationpb.Duration {
 func (x *WebhookOptions) GetAllPushes() bool {
 	if x != nil {
 		return x.AllPushes
+	}
+	return false
+}
+
+func (x *WebhookOptions) GetHttpProxy() bool {
+	if x != nil {
+		return x.HttpProxy
 	}
 	return false
 }
@@ -1189,7 +1198,7 @@ const file_pontoon_admin_v1_webhook_proto_rawDesc = "" +
 	"\aactions\x18\x03 \x03(\tR\aactions\x12\x16\n" +
 	"\x06format\x18\x04 \x01(\tR\x06format\x127\n" +
 	"\x06target\x18\x05 \x01(\v2\x1f.pontoon.admin.v1.WebhookTargetR\x06target\x12:\n" +
-	"\aoptions\x18\x06 \x01(\v2 .pontoon.admin.v1.WebhookOptionsR\aoptions\"\xd4\x03\n" +
+	"\aoptions\x18\x06 \x01(\v2 .pontoon.admin.v1.WebhookOptionsR\aoptions\"\xbd\x04\n" +
 	"\x0eWebhookOptions\x12V\n" +
 	"\x04tags\x18\x01 \x03(\tBB\x82\xb5\x18>\n" +
 	"5send events only for tags that match these `PATTERNS`\x12\x03tag\x18\x01R\x04tags\x12h\n" +
@@ -1202,7 +1211,10 @@ const file_pontoon_admin_v1_webhook_proto_rawDesc = "" +
 	"R\atimeout\x12\x85\x01\n" +
 	"\n" +
 	"all_pushes\x18\x04 \x01(\bBf\x82\xb5\x18b\n" +
-	"`also send tag.push for restored tags, and for the tags of signatures, attestations and referrersR\tallPushes\"\x8d\x02\n" +
+	"`also send tag.push for restored tags, and for the tags of signatures, attestations and referrersR\tallPushes\x12g\n" +
+	"\n" +
+	"http_proxy\x18\x05 \x01(\bBH\x82\xb5\x18D\n" +
+	"Bconnect through the nodes' HTTP proxy; needs a registry-wide adminR\thttpProxy\"\x8d\x02\n" +
 	"\x14UpdateWebhookRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06fields\x18\x02 \x03(\tR\x06fields\x12\"\n" +

@@ -1078,7 +1078,9 @@ type RevokeSecret struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Subject string                 `protobuf:"bytes,1,opt,name=subject,proto3" json:"subject,omitempty"`
 	// If empty, all of the subject's secrets are revoked.
-	Id            string `protobuf:"bytes,2,opt,name=id,proto3" json:"id,omitempty"`
+	Id string `protobuf:"bytes,2,opt,name=id,proto3" json:"id,omitempty"`
+	// Revoke only the unused password link of a local user. Since version 12.
+	Link          bool `protobuf:"varint,3,opt,name=link,proto3" json:"link,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1125,6 +1127,13 @@ func (x *RevokeSecret) GetId() string {
 		return x.Id
 	}
 	return ""
+}
+
+func (x *RevokeSecret) GetLink() bool {
+	if x != nil {
+		return x.Link
+	}
+	return false
 }
 
 // DisableSubject disables or enables a user or robot. Disabling revokes a user's secrets, but keeps a robot's.
@@ -1418,10 +1427,11 @@ const file_pontoon_meta_v1_access_proto_rawDesc = "" +
 	"\rothers_expire\x18\x03 \x01(\x03R\fothersExpire\x12#\n" +
 	"\rrevoke_others\x18\x04 \x01(\bR\frevokeOthers\x12\x1b\n" +
 	"\x06newest\x18\x05 \x01(\tH\x00R\x06newest\x88\x01\x01B\t\n" +
-	"\a_newest\"8\n" +
+	"\a_newest\"L\n" +
 	"\fRevokeSecret\x12\x18\n" +
 	"\asubject\x18\x01 \x01(\tR\asubject\x12\x0e\n" +
-	"\x02id\x18\x02 \x01(\tR\x02id\"F\n" +
+	"\x02id\x18\x02 \x01(\tR\x02id\x12\x12\n" +
+	"\x04link\x18\x03 \x01(\bR\x04link\"F\n" +
 	"\x0eDisableSubject\x12\x18\n" +
 	"\asubject\x18\x01 \x01(\tR\asubject\x12\x1a\n" +
 	"\bdisabled\x18\x02 \x01(\bR\bdisabled\"8\n" +

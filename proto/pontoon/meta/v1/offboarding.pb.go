@@ -30,9 +30,13 @@ type HandOver struct {
 	Source      string            `protobuf:"bytes,2,opt,name=source,proto3" json:"source,omitempty"`
 	Automations []*AutomationName `protobuf:"bytes,3,rep,name=automations,proto3" json:"automations,omitempty"`
 	// Secrets of robots for which the successor becomes responsible.
-	Secrets       []*SecretName `protobuf:"bytes,4,rep,name=secrets,proto3" json:"secrets,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Secrets []*SecretName `protobuf:"bytes,4,rep,name=secrets,proto3" json:"secrets,omitempty"`
+	// If set, a restore to an earlier time stops the automations instead of returning them to their creators. It also stops
+	// the other mirrors and webhooks that this subject had in revoked_repositories, if that pattern is set. Since version 12.
+	RevokedSubject      string `protobuf:"bytes,5,opt,name=revoked_subject,json=revokedSubject,proto3" json:"revoked_subject,omitempty"`
+	RevokedRepositories string `protobuf:"bytes,6,opt,name=revoked_repositories,json=revokedRepositories,proto3" json:"revoked_repositories,omitempty"`
+	unknownFields       protoimpl.UnknownFields
+	sizeCache           protoimpl.SizeCache
 }
 
 func (x *HandOver) Reset() {
@@ -91,6 +95,20 @@ func (x *HandOver) GetSecrets() []*SecretName {
 		return x.Secrets
 	}
 	return nil
+}
+
+func (x *HandOver) GetRevokedSubject() string {
+	if x != nil {
+		return x.RevokedSubject
+	}
+	return ""
+}
+
+func (x *HandOver) GetRevokedRepositories() string {
+	if x != nil {
+		return x.RevokedRepositories
+	}
+	return ""
 }
 
 // AutomationName identifies a mirror or a webhook.
@@ -204,12 +222,14 @@ var File_pontoon_meta_v1_offboarding_proto protoreflect.FileDescriptor
 
 const file_pontoon_meta_v1_offboarding_proto_rawDesc = "" +
 	"\n" +
-	"!pontoon/meta/v1/offboarding.proto\x12\x0fpontoon.meta.v1\x1a\x1cpontoon/meta/v1/access.proto\x1a\x1cpontoon/meta/v1/object.proto\"\xba\x01\n" +
+	"!pontoon/meta/v1/offboarding.proto\x12\x0fpontoon.meta.v1\x1a\x1cpontoon/meta/v1/access.proto\x1a\x1cpontoon/meta/v1/object.proto\"\x96\x02\n" +
 	"\bHandOver\x12\x1c\n" +
 	"\tsuccessor\x18\x01 \x01(\tR\tsuccessor\x12\x16\n" +
 	"\x06source\x18\x02 \x01(\tR\x06source\x12A\n" +
 	"\vautomations\x18\x03 \x03(\v2\x1f.pontoon.meta.v1.AutomationNameR\vautomations\x125\n" +
-	"\asecrets\x18\x04 \x03(\v2\x1b.pontoon.meta.v1.SecretNameR\asecrets\"o\n" +
+	"\asecrets\x18\x04 \x03(\v2\x1b.pontoon.meta.v1.SecretNameR\asecrets\x12'\n" +
+	"\x0frevoked_subject\x18\x05 \x01(\tR\x0erevokedSubject\x121\n" +
+	"\x14revoked_repositories\x18\x06 \x01(\tR\x13revokedRepositories\"o\n" +
 	"\x0eAutomationName\x12/\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x1b.pontoon.meta.v1.ObjectKindR\x04kind\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x18\n" +

@@ -43,8 +43,11 @@ type Remote struct {
 	Ecr *RemoteECR `protobuf:"bytes,10,opt,name=ecr,proto3" json:"ecr,omitempty"`
 	// Needs command version 10.
 	ClientCertificate *RemoteCertificate `protobuf:"bytes,11,opt,name=client_certificate,json=clientCertificate,proto3" json:"client_certificate,omitempty"`
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	// One entry for each subject that has supplied the present password. Apply adds the actor if sealed changes, and the
+	// proposer clears the list for a different password. Since version 12.
+	PasswordIssuers []*Stamp `protobuf:"bytes,12,rep,name=password_issuers,json=passwordIssuers,proto3" json:"password_issuers,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *Remote) Reset() {
@@ -154,6 +157,13 @@ func (x *Remote) GetClientCertificate() *RemoteCertificate {
 	return nil
 }
 
+func (x *Remote) GetPasswordIssuers() []*Stamp {
+	if x != nil {
+		return x.PasswordIssuers
+	}
+	return nil
+}
+
 // RemoteECR describes how nodes get tokens for Amazon ECR.
 type RemoteECR struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
@@ -224,8 +234,10 @@ type RemoteCertificate struct {
 	// The encrypted PEM key, which can be decrypted only with this chain and the remote's name and URL.
 	SealedKey []byte `protobuf:"bytes,2,opt,name=sealed_key,json=sealedKey,proto3" json:"sealed_key,omitempty"`
 	// The leaf's subject, and its expiry in Unix seconds.
-	Subject       string `protobuf:"bytes,3,opt,name=subject,proto3" json:"subject,omitempty"`
-	NotAfter      int64  `protobuf:"varint,4,opt,name=not_after,json=notAfter,proto3" json:"not_after,omitempty"`
+	Subject  string `protobuf:"bytes,3,opt,name=subject,proto3" json:"subject,omitempty"`
+	NotAfter int64  `protobuf:"varint,4,opt,name=not_after,json=notAfter,proto3" json:"not_after,omitempty"`
+	// Like Remote.password_issuers, for the key. Since version 12.
+	KeyIssuers    []*Stamp `protobuf:"bytes,5,rep,name=key_issuers,json=keyIssuers,proto3" json:"key_issuers,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -286,6 +298,13 @@ func (x *RemoteCertificate) GetNotAfter() int64 {
 		return x.NotAfter
 	}
 	return 0
+}
+
+func (x *RemoteCertificate) GetKeyIssuers() []*Stamp {
+	if x != nil {
+		return x.KeyIssuers
+	}
+	return nil
 }
 
 // PutRemote creates a remote, or replaces all its fields.
@@ -462,7 +481,7 @@ var File_pontoon_meta_v1_remote_proto protoreflect.FileDescriptor
 
 const file_pontoon_meta_v1_remote_proto_rawDesc = "" +
 	"\n" +
-	"\x1cpontoon/meta/v1/remote.proto\x12\x0fpontoon.meta.v1\x1a\x1bpontoon/meta/v1/state.proto\"\x8f\x03\n" +
+	"\x1cpontoon/meta/v1/remote.proto\x12\x0fpontoon.meta.v1\x1a\x1bpontoon/meta/v1/state.proto\"\xd2\x03\n" +
 	"\x06Remote\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x10\n" +
 	"\x03url\x18\x02 \x01(\tR\x03url\x12\x12\n" +
@@ -475,18 +494,21 @@ const file_pontoon_meta_v1_remote_proto_rawDesc = "" +
 	"\achanged\x18\t \x01(\v2\x16.pontoon.meta.v1.StampR\achanged\x12,\n" +
 	"\x03ecr\x18\n" +
 	" \x01(\v2\x1a.pontoon.meta.v1.RemoteECRR\x03ecr\x12Q\n" +
-	"\x12client_certificate\x18\v \x01(\v2\".pontoon.meta.v1.RemoteCertificateR\x11clientCertificate\"X\n" +
+	"\x12client_certificate\x18\v \x01(\v2\".pontoon.meta.v1.RemoteCertificateR\x11clientCertificate\x12A\n" +
+	"\x10password_issuers\x18\f \x03(\v2\x16.pontoon.meta.v1.StampR\x0fpasswordIssuers\"X\n" +
 	"\tRemoteECR\x12\x16\n" +
 	"\x06region\x18\x01 \x01(\tR\x06region\x12\x12\n" +
 	"\x04role\x18\x02 \x01(\tR\x04role\x12\x1f\n" +
 	"\vexternal_id\x18\x03 \x01(\tR\n" +
-	"externalId\"\x7f\n" +
+	"externalId\"\xb8\x01\n" +
 	"\x11RemoteCertificate\x12\x14\n" +
 	"\x05chain\x18\x01 \x01(\tR\x05chain\x12\x1d\n" +
 	"\n" +
 	"sealed_key\x18\x02 \x01(\fR\tsealedKey\x12\x18\n" +
 	"\asubject\x18\x03 \x01(\tR\asubject\x12\x1b\n" +
-	"\tnot_after\x18\x04 \x01(\x03R\bnotAfter\"X\n" +
+	"\tnot_after\x18\x04 \x01(\x03R\bnotAfter\x127\n" +
+	"\vkey_issuers\x18\x05 \x03(\v2\x16.pontoon.meta.v1.StampR\n" +
+	"keyIssuers\"X\n" +
 	"\tPutRemote\x12/\n" +
 	"\x06remote\x18\x01 \x01(\v2\x17.pontoon.meta.v1.RemoteR\x06remote\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x04R\brevision\"\"\n" +
@@ -524,12 +546,14 @@ var file_pontoon_meta_v1_remote_proto_depIdxs = []int32{
 	6, // 0: pontoon.meta.v1.Remote.changed:type_name -> pontoon.meta.v1.Stamp
 	1, // 1: pontoon.meta.v1.Remote.ecr:type_name -> pontoon.meta.v1.RemoteECR
 	2, // 2: pontoon.meta.v1.Remote.client_certificate:type_name -> pontoon.meta.v1.RemoteCertificate
-	0, // 3: pontoon.meta.v1.PutRemote.remote:type_name -> pontoon.meta.v1.Remote
-	4, // [4:4] is the sub-list for method output_type
-	4, // [4:4] is the sub-list for method input_type
-	4, // [4:4] is the sub-list for extension type_name
-	4, // [4:4] is the sub-list for extension extendee
-	0, // [0:4] is the sub-list for field type_name
+	6, // 3: pontoon.meta.v1.Remote.password_issuers:type_name -> pontoon.meta.v1.Stamp
+	6, // 4: pontoon.meta.v1.RemoteCertificate.key_issuers:type_name -> pontoon.meta.v1.Stamp
+	0, // 5: pontoon.meta.v1.PutRemote.remote:type_name -> pontoon.meta.v1.Remote
+	6, // [6:6] is the sub-list for method output_type
+	6, // [6:6] is the sub-list for method input_type
+	6, // [6:6] is the sub-list for extension type_name
+	6, // [6:6] is the sub-list for extension extendee
+	0, // [0:6] is the sub-list for field type_name
 }
 
 func init() { file_pontoon_meta_v1_remote_proto_init() }

@@ -1285,8 +1285,16 @@ type Settings struct {
 	ForbidPublic bool `protobuf:"varint,9,opt,name=forbid_public,json=forbidPublic,proto3" json:"forbid_public,omitempty"`
 	// If true, rules for anonymous grant no pushes or deletions. Ignored before version 11.
 	ForbidAnonymousPush bool `protobuf:"varint,10,opt,name=forbid_anonymous_push,json=forbidAnonymousPush,proto3" json:"forbid_anonymous_push,omitempty"`
-	unknownFields       protoimpl.UnknownFields
-	sizeCache           protoimpl.SizeCache
+	// The local users of whom every node and standby requires a second factor: none, admins or all. This and the following fields
+	// are ignored before version 12.
+	RequireTotp string `protobuf:"bytes,11,opt,name=require_totp,json=requireTotp,proto3" json:"require_totp,omitempty"`
+	// The leader's security settings, sorted by name, which standbys compare with their own.
+	Security []*NamedSetting `protobuf:"bytes,12,rep,name=security,proto3" json:"security,omitempty"`
+	// Set by Apply while require_totp, forbid_public or forbid_anonymous_push is stricter than the leader's configuration,
+	// because it was kept in a failover.
+	Inherited     bool `protobuf:"varint,13,opt,name=inherited,proto3" json:"inherited,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Settings) Reset() {
@@ -1389,6 +1397,80 @@ func (x *Settings) GetForbidAnonymousPush() bool {
 	return false
 }
 
+func (x *Settings) GetRequireTotp() string {
+	if x != nil {
+		return x.RequireTotp
+	}
+	return ""
+}
+
+func (x *Settings) GetSecurity() []*NamedSetting {
+	if x != nil {
+		return x.Security
+	}
+	return nil
+}
+
+func (x *Settings) GetInherited() bool {
+	if x != nil {
+		return x.Inherited
+	}
+	return false
+}
+
+// NamedSetting is a value from a node's configuration. It is never a secret.
+type NamedSetting struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Value         string                 `protobuf:"bytes,2,opt,name=value,proto3" json:"value,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *NamedSetting) Reset() {
+	*x = NamedSetting{}
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *NamedSetting) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*NamedSetting) ProtoMessage() {}
+
+func (x *NamedSetting) ProtoReflect() protoreflect.Message {
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use NamedSetting.ProtoReflect.Descriptor instead.
+func (*NamedSetting) Descriptor() ([]byte, []int) {
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *NamedSetting) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *NamedSetting) GetValue() string {
+	if x != nil {
+		return x.Value
+	}
+	return ""
+}
+
 // Trash defines how long deleted or replaced content can be restored. The period is fixed when a value enters the trash.
 type Trash struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1403,7 +1485,7 @@ type Trash struct {
 
 func (x *Trash) Reset() {
 	*x = Trash{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[5]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1415,7 +1497,7 @@ func (x *Trash) String() string {
 func (*Trash) ProtoMessage() {}
 
 func (x *Trash) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[5]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1428,7 +1510,7 @@ func (x *Trash) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Trash.ProtoReflect.Descriptor instead.
 func (*Trash) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{5}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Trash) GetKeep() int64 {
@@ -1464,7 +1546,7 @@ type Window struct {
 
 func (x *Window) Reset() {
 	*x = Window{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[6]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1476,7 +1558,7 @@ func (x *Window) String() string {
 func (*Window) ProtoMessage() {}
 
 func (x *Window) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[6]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1489,7 +1571,7 @@ func (x *Window) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Window.ProtoReflect.Descriptor instead.
 func (*Window) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{6}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Window) GetRepositories() string {
@@ -1530,7 +1612,7 @@ type Clock struct {
 
 func (x *Clock) Reset() {
 	*x = Clock{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[7]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1542,7 +1624,7 @@ func (x *Clock) String() string {
 func (*Clock) ProtoMessage() {}
 
 func (x *Clock) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[7]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1555,7 +1637,7 @@ func (x *Clock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Clock.ProtoReflect.Descriptor instead.
 func (*Clock) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{7}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Clock) GetClusterTime() int64 {
@@ -1610,7 +1692,7 @@ type Timelines struct {
 
 func (x *Timelines) Reset() {
 	*x = Timelines{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[8]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1622,7 +1704,7 @@ func (x *Timelines) String() string {
 func (*Timelines) ProtoMessage() {}
 
 func (x *Timelines) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[8]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1635,7 +1717,7 @@ func (x *Timelines) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Timelines.ProtoReflect.Descriptor instead.
 func (*Timelines) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{8}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Timelines) GetTimelines() []*Timeline {
@@ -1662,7 +1744,7 @@ type Timeline struct {
 
 func (x *Timeline) Reset() {
 	*x = Timeline{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[9]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1674,7 +1756,7 @@ func (x *Timeline) String() string {
 func (*Timeline) ProtoMessage() {}
 
 func (x *Timeline) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[9]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1687,7 +1769,7 @@ func (x *Timeline) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Timeline.ProtoReflect.Descriptor instead.
 func (*Timeline) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{9}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Timeline) GetAfter() uint64 {
@@ -1746,7 +1828,7 @@ type Repository struct {
 
 func (x *Repository) Reset() {
 	*x = Repository{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[10]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1758,7 +1840,7 @@ func (x *Repository) String() string {
 func (*Repository) ProtoMessage() {}
 
 func (x *Repository) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[10]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1771,7 +1853,7 @@ func (x *Repository) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Repository.ProtoReflect.Descriptor instead.
 func (*Repository) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{10}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Repository) GetCreated() *Stamp {
@@ -1875,7 +1957,7 @@ type Usage struct {
 
 func (x *Usage) Reset() {
 	*x = Usage{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[11]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1887,7 +1969,7 @@ func (x *Usage) String() string {
 func (*Usage) ProtoMessage() {}
 
 func (x *Usage) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[11]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1900,7 +1982,7 @@ func (x *Usage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Usage.ProtoReflect.Descriptor instead.
 func (*Usage) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{11}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Usage) GetCreated() *Stamp {
@@ -1962,7 +2044,7 @@ type Annotation struct {
 
 func (x *Annotation) Reset() {
 	*x = Annotation{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[12]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1974,7 +2056,7 @@ func (x *Annotation) String() string {
 func (*Annotation) ProtoMessage() {}
 
 func (x *Annotation) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[12]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1987,7 +2069,7 @@ func (x *Annotation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Annotation.ProtoReflect.Descriptor instead.
 func (*Annotation) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{12}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Annotation) GetKey() string {
@@ -2018,7 +2100,7 @@ type ManifestBody struct {
 
 func (x *ManifestBody) Reset() {
 	*x = ManifestBody{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[13]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2030,7 +2112,7 @@ func (x *ManifestBody) String() string {
 func (*ManifestBody) ProtoMessage() {}
 
 func (x *ManifestBody) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[13]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2043,7 +2125,7 @@ func (x *ManifestBody) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ManifestBody.ProtoReflect.Descriptor instead.
 func (*ManifestBody) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{13}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ManifestBody) GetMediaType() string {
@@ -2098,7 +2180,7 @@ type Manifest struct {
 
 func (x *Manifest) Reset() {
 	*x = Manifest{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[14]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2110,7 +2192,7 @@ func (x *Manifest) String() string {
 func (*Manifest) ProtoMessage() {}
 
 func (x *Manifest) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[14]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2123,7 +2205,7 @@ func (x *Manifest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Manifest.ProtoReflect.Descriptor instead.
 func (*Manifest) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{14}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Manifest) GetPushed() *Stamp {
@@ -2247,7 +2329,7 @@ type ManifestCopy struct {
 
 func (x *ManifestCopy) Reset() {
 	*x = ManifestCopy{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[15]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2259,7 +2341,7 @@ func (x *ManifestCopy) String() string {
 func (*ManifestCopy) ProtoMessage() {}
 
 func (x *ManifestCopy) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[15]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2272,7 +2354,7 @@ func (x *ManifestCopy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ManifestCopy.ProtoReflect.Descriptor instead.
 func (*ManifestCopy) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{15}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *ManifestCopy) GetExternal() bool {
@@ -2329,7 +2411,7 @@ type Tag struct {
 
 func (x *Tag) Reset() {
 	*x = Tag{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[16]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2341,7 +2423,7 @@ func (x *Tag) String() string {
 func (*Tag) ProtoMessage() {}
 
 func (x *Tag) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[16]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2354,7 +2436,7 @@ func (x *Tag) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Tag.ProtoReflect.Descriptor instead.
 func (*Tag) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{16}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Tag) GetDigest() []byte {
@@ -2434,7 +2516,7 @@ type PushTime struct {
 
 func (x *PushTime) Reset() {
 	*x = PushTime{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[17]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2446,7 +2528,7 @@ func (x *PushTime) String() string {
 func (*PushTime) ProtoMessage() {}
 
 func (x *PushTime) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[17]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2459,7 +2541,7 @@ func (x *PushTime) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PushTime.ProtoReflect.Descriptor instead.
 func (*PushTime) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{17}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *PushTime) GetTime() int64 {
@@ -2498,7 +2580,7 @@ type Provenance struct {
 
 func (x *Provenance) Reset() {
 	*x = Provenance{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[18]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2510,7 +2592,7 @@ func (x *Provenance) String() string {
 func (*Provenance) ProtoMessage() {}
 
 func (x *Provenance) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[18]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2523,7 +2605,7 @@ func (x *Provenance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Provenance.ProtoReflect.Descriptor instead.
 func (*Provenance) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{18}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Provenance) GetTime() int64 {
@@ -2564,7 +2646,7 @@ type Blob struct {
 
 func (x *Blob) Reset() {
 	*x = Blob{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[19]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2576,7 +2658,7 @@ func (x *Blob) String() string {
 func (*Blob) ProtoMessage() {}
 
 func (x *Blob) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[19]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2589,7 +2671,7 @@ func (x *Blob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Blob.ProtoReflect.Descriptor instead.
 func (*Blob) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{19}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *Blob) GetSize() int64 {
@@ -2639,7 +2721,7 @@ type Grace struct {
 
 func (x *Grace) Reset() {
 	*x = Grace{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[20]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2651,7 +2733,7 @@ func (x *Grace) String() string {
 func (*Grace) ProtoMessage() {}
 
 func (x *Grace) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[20]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2664,7 +2746,7 @@ func (x *Grace) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Grace.ProtoReflect.Descriptor instead.
 func (*Grace) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{20}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Grace) GetSince() int64 {
@@ -2696,7 +2778,7 @@ type Object struct {
 
 func (x *Object) Reset() {
 	*x = Object{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[21]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2708,7 +2790,7 @@ func (x *Object) String() string {
 func (*Object) ProtoMessage() {}
 
 func (x *Object) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[21]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2721,7 +2803,7 @@ func (x *Object) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Object.ProtoReflect.Descriptor instead.
 func (*Object) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{21}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Object) GetState() isObject_State {
@@ -2789,7 +2871,7 @@ type Uploading struct {
 
 func (x *Uploading) Reset() {
 	*x = Uploading{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[22]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2801,7 +2883,7 @@ func (x *Uploading) String() string {
 func (*Uploading) ProtoMessage() {}
 
 func (x *Uploading) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[22]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2814,7 +2896,7 @@ func (x *Uploading) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Uploading.ProtoReflect.Descriptor instead.
 func (*Uploading) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{22}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Uploading) GetUpload() string {
@@ -2833,7 +2915,7 @@ type Live struct {
 
 func (x *Live) Reset() {
 	*x = Live{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[23]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2845,7 +2927,7 @@ func (x *Live) String() string {
 func (*Live) ProtoMessage() {}
 
 func (x *Live) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[23]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2858,7 +2940,7 @@ func (x *Live) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Live.ProtoReflect.Descriptor instead.
 func (*Live) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{23}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Live) GetDigest() []byte {
@@ -2885,7 +2967,7 @@ type Condemned struct {
 
 func (x *Condemned) Reset() {
 	*x = Condemned{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[24]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2897,7 +2979,7 @@ func (x *Condemned) String() string {
 func (*Condemned) ProtoMessage() {}
 
 func (x *Condemned) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[24]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2910,7 +2992,7 @@ func (x *Condemned) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Condemned.ProtoReflect.Descriptor instead.
 func (*Condemned) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{24}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Condemned) GetIndex() uint64 {
@@ -2962,7 +3044,7 @@ type Referrer struct {
 
 func (x *Referrer) Reset() {
 	*x = Referrer{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[25]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2974,7 +3056,7 @@ func (x *Referrer) String() string {
 func (*Referrer) ProtoMessage() {}
 
 func (x *Referrer) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[25]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2987,7 +3069,7 @@ func (x *Referrer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Referrer.ProtoReflect.Descriptor instead.
 func (*Referrer) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{25}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Referrer) GetMediaType() string {
@@ -3031,7 +3113,7 @@ type Part struct {
 
 func (x *Part) Reset() {
 	*x = Part{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[26]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3043,7 +3125,7 @@ func (x *Part) String() string {
 func (*Part) ProtoMessage() {}
 
 func (x *Part) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[26]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3056,7 +3138,7 @@ func (x *Part) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Part.ProtoReflect.Descriptor instead.
 func (*Part) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{26}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Part) GetNumber() int32 {
@@ -3100,7 +3182,7 @@ type Piece struct {
 
 func (x *Piece) Reset() {
 	*x = Piece{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[27]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3112,7 +3194,7 @@ func (x *Piece) String() string {
 func (*Piece) ProtoMessage() {}
 
 func (x *Piece) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[27]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3125,7 +3207,7 @@ func (x *Piece) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Piece.ProtoReflect.Descriptor instead.
 func (*Piece) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{27}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Piece) GetKey() string {
@@ -3187,7 +3269,7 @@ type Upload struct {
 
 func (x *Upload) Reset() {
 	*x = Upload{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[28]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3199,7 +3281,7 @@ func (x *Upload) String() string {
 func (*Upload) ProtoMessage() {}
 
 func (x *Upload) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[28]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3212,7 +3294,7 @@ func (x *Upload) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Upload.ProtoReflect.Descriptor instead.
 func (*Upload) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{28}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *Upload) GetRepository() string {
@@ -3372,7 +3454,7 @@ type PartPage struct {
 
 func (x *PartPage) Reset() {
 	*x = PartPage{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[29]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3384,7 +3466,7 @@ func (x *PartPage) String() string {
 func (*PartPage) ProtoMessage() {}
 
 func (x *PartPage) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[29]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3397,7 +3479,7 @@ func (x *PartPage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PartPage.ProtoReflect.Descriptor instead.
 func (*PartPage) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{29}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *PartPage) GetParts() []*Part {
@@ -3421,7 +3503,7 @@ type Lock struct {
 
 func (x *Lock) Reset() {
 	*x = Lock{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[30]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3433,7 +3515,7 @@ func (x *Lock) String() string {
 func (*Lock) ProtoMessage() {}
 
 func (x *Lock) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[30]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3446,7 +3528,7 @@ func (x *Lock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lock.ProtoReflect.Descriptor instead.
 func (*Lock) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{30}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *Lock) GetHolder() string {
@@ -3495,7 +3577,7 @@ type FencingTokens struct {
 
 func (x *FencingTokens) Reset() {
 	*x = FencingTokens{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[31]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3507,7 +3589,7 @@ func (x *FencingTokens) String() string {
 func (*FencingTokens) ProtoMessage() {}
 
 func (x *FencingTokens) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[31]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3520,7 +3602,7 @@ func (x *FencingTokens) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FencingTokens.ProtoReflect.Descriptor instead.
 func (*FencingTokens) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{31}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *FencingTokens) GetSeries() []*TokenSeries {
@@ -3541,7 +3623,7 @@ type TokenSeries struct {
 
 func (x *TokenSeries) Reset() {
 	*x = TokenSeries{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[32]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3553,7 +3635,7 @@ func (x *TokenSeries) String() string {
 func (*TokenSeries) ProtoMessage() {}
 
 func (x *TokenSeries) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[32]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3566,7 +3648,7 @@ func (x *TokenSeries) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TokenSeries.ProtoReflect.Descriptor instead.
 func (*TokenSeries) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{32}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *TokenSeries) GetIndex() uint64 {
@@ -3628,7 +3710,7 @@ type Event struct {
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[33]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3640,7 +3722,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[33]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3653,7 +3735,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{33}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *Event) GetAction() Action {
@@ -3851,7 +3933,7 @@ type NewFindings struct {
 
 func (x *NewFindings) Reset() {
 	*x = NewFindings{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[34]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3863,7 +3945,7 @@ func (x *NewFindings) String() string {
 func (*NewFindings) ProtoMessage() {}
 
 func (x *NewFindings) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[34]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3876,7 +3958,7 @@ func (x *NewFindings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NewFindings.ProtoReflect.Descriptor instead.
 func (*NewFindings) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{34}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *NewFindings) GetScanner() string {
@@ -3915,7 +3997,7 @@ type NewFinding struct {
 
 func (x *NewFinding) Reset() {
 	*x = NewFinding{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[35]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3927,7 +4009,7 @@ func (x *NewFinding) String() string {
 func (*NewFinding) ProtoMessage() {}
 
 func (x *NewFinding) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[35]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3940,7 +4022,7 @@ func (x *NewFinding) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NewFinding.ProtoReflect.Descriptor instead.
 func (*NewFinding) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{35}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *NewFinding) GetId() string {
@@ -3991,7 +4073,7 @@ type Cursor struct {
 
 func (x *Cursor) Reset() {
 	*x = Cursor{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[36]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4003,7 +4085,7 @@ func (x *Cursor) String() string {
 func (*Cursor) ProtoMessage() {}
 
 func (x *Cursor) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[36]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4016,7 +4098,7 @@ func (x *Cursor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cursor.ProtoReflect.Descriptor instead.
 func (*Cursor) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{36}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *Cursor) GetIndex() uint64 {
@@ -4053,7 +4135,7 @@ type AuditRetention struct {
 
 func (x *AuditRetention) Reset() {
 	*x = AuditRetention{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[37]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4065,7 +4147,7 @@ func (x *AuditRetention) String() string {
 func (*AuditRetention) ProtoMessage() {}
 
 func (x *AuditRetention) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[37]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4078,7 +4160,7 @@ func (x *AuditRetention) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditRetention.ProtoReflect.Descriptor instead.
 func (*AuditRetention) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{37}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *AuditRetention) GetKeep() int64 {
@@ -4126,7 +4208,7 @@ type Node struct {
 
 func (x *Node) Reset() {
 	*x = Node{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[38]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4138,7 +4220,7 @@ func (x *Node) String() string {
 func (*Node) ProtoMessage() {}
 
 func (x *Node) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[38]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4151,7 +4233,7 @@ func (x *Node) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Node.ProtoReflect.Descriptor instead.
 func (*Node) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{38}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *Node) GetId() string {
@@ -4237,7 +4319,7 @@ type OriginRow struct {
 
 func (x *OriginRow) Reset() {
 	*x = OriginRow{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[39]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4249,7 +4331,7 @@ func (x *OriginRow) String() string {
 func (*OriginRow) ProtoMessage() {}
 
 func (x *OriginRow) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[39]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4262,7 +4344,7 @@ func (x *OriginRow) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OriginRow.ProtoReflect.Descriptor instead.
 func (*OriginRow) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{39}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *OriginRow) GetBootId() string {
@@ -4306,7 +4388,7 @@ type Pulls struct {
 
 func (x *Pulls) Reset() {
 	*x = Pulls{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[40]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4318,7 +4400,7 @@ func (x *Pulls) String() string {
 func (*Pulls) ProtoMessage() {}
 
 func (x *Pulls) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[40]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4331,7 +4413,7 @@ func (x *Pulls) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Pulls.ProtoReflect.Descriptor instead.
 func (*Pulls) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{40}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *Pulls) GetCount() int64 {
@@ -4373,7 +4455,7 @@ type Applied struct {
 
 func (x *Applied) Reset() {
 	*x = Applied{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[41]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4385,7 +4467,7 @@ func (x *Applied) String() string {
 func (*Applied) ProtoMessage() {}
 
 func (x *Applied) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[41]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4398,7 +4480,7 @@ func (x *Applied) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Applied.ProtoReflect.Descriptor instead.
 func (*Applied) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{41}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *Applied) GetIndex() uint64 {
@@ -4429,7 +4511,7 @@ type Witness struct {
 
 func (x *Witness) Reset() {
 	*x = Witness{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[42]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4441,7 +4523,7 @@ func (x *Witness) String() string {
 func (*Witness) ProtoMessage() {}
 
 func (x *Witness) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[42]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4454,7 +4536,7 @@ func (x *Witness) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Witness.ProtoReflect.Descriptor instead.
 func (*Witness) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{42}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *Witness) GetIndex() uint64 {
@@ -4496,7 +4578,7 @@ type Chain struct {
 
 func (x *Chain) Reset() {
 	*x = Chain{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[43]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4508,7 +4590,7 @@ func (x *Chain) String() string {
 func (*Chain) ProtoMessage() {}
 
 func (x *Chain) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[43]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4521,7 +4603,7 @@ func (x *Chain) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Chain.ProtoReflect.Descriptor instead.
 func (*Chain) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{43}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *Chain) GetIndex() uint64 {
@@ -4551,7 +4633,7 @@ type Defect struct {
 
 func (x *Defect) Reset() {
 	*x = Defect{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[44]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4563,7 +4645,7 @@ func (x *Defect) String() string {
 func (*Defect) ProtoMessage() {}
 
 func (x *Defect) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[44]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4576,7 +4658,7 @@ func (x *Defect) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Defect.ProtoReflect.Descriptor instead.
 func (*Defect) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{44}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *Defect) GetIndex() uint64 {
@@ -4631,7 +4713,7 @@ type Collection struct {
 
 func (x *Collection) Reset() {
 	*x = Collection{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[45]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4643,7 +4725,7 @@ func (x *Collection) String() string {
 func (*Collection) ProtoMessage() {}
 
 func (x *Collection) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[45]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4656,7 +4738,7 @@ func (x *Collection) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Collection.ProtoReflect.Descriptor instead.
 func (*Collection) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{45}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *Collection) GetRequested() *CycleRequest {
@@ -4724,7 +4806,7 @@ type Linking struct {
 
 func (x *Linking) Reset() {
 	*x = Linking{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[46]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4736,7 +4818,7 @@ func (x *Linking) String() string {
 func (*Linking) ProtoMessage() {}
 
 func (x *Linking) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[46]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4749,7 +4831,7 @@ func (x *Linking) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Linking.ProtoReflect.Descriptor instead.
 func (*Linking) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{46}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *Linking) GetAfter() []byte {
@@ -4792,7 +4874,7 @@ type CycleRequest struct {
 
 func (x *CycleRequest) Reset() {
 	*x = CycleRequest{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[47]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4804,7 +4886,7 @@ func (x *CycleRequest) String() string {
 func (*CycleRequest) ProtoMessage() {}
 
 func (x *CycleRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[47]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4817,7 +4899,7 @@ func (x *CycleRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CycleRequest.ProtoReflect.Descriptor instead.
 func (*CycleRequest) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{47}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *CycleRequest) GetFirst() *Stamp {
@@ -4866,7 +4948,7 @@ type Cycle struct {
 
 func (x *Cycle) Reset() {
 	*x = Cycle{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[48]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4878,7 +4960,7 @@ func (x *Cycle) String() string {
 func (*Cycle) ProtoMessage() {}
 
 func (x *Cycle) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[48]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4891,7 +4973,7 @@ func (x *Cycle) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cycle.ProtoReflect.Descriptor instead.
 func (*Cycle) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{48}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *Cycle) GetBegun() *Stamp {
@@ -5009,7 +5091,7 @@ type CycleCount struct {
 
 func (x *CycleCount) Reset() {
 	*x = CycleCount{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[49]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5021,7 +5103,7 @@ func (x *CycleCount) String() string {
 func (*CycleCount) ProtoMessage() {}
 
 func (x *CycleCount) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[49]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5034,7 +5116,7 @@ func (x *CycleCount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CycleCount.ProtoReflect.Descriptor instead.
 func (*CycleCount) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{49}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *CycleCount) GetMarked() int64 {
@@ -5139,7 +5221,7 @@ type CycleKept struct {
 
 func (x *CycleKept) Reset() {
 	*x = CycleKept{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[50]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5151,7 +5233,7 @@ func (x *CycleKept) String() string {
 func (*CycleKept) ProtoMessage() {}
 
 func (x *CycleKept) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[50]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5164,7 +5246,7 @@ func (x *CycleKept) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CycleKept.ProtoReflect.Descriptor instead.
 func (*CycleKept) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{50}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *CycleKept) GetKeys() int64 {
@@ -5234,7 +5316,7 @@ type Backup struct {
 
 func (x *Backup) Reset() {
 	*x = Backup{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[51]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5246,7 +5328,7 @@ func (x *Backup) String() string {
 func (*Backup) ProtoMessage() {}
 
 func (x *Backup) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[51]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5259,7 +5341,7 @@ func (x *Backup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Backup.ProtoReflect.Descriptor instead.
 func (*Backup) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{51}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *Backup) GetState() BackupState {
@@ -5364,7 +5446,7 @@ type Departed struct {
 
 func (x *Departed) Reset() {
 	*x = Departed{}
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[52]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5376,7 +5458,7 @@ func (x *Departed) String() string {
 func (*Departed) ProtoMessage() {}
 
 func (x *Departed) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_state_proto_msgTypes[52]
+	mi := &file_pontoon_meta_v1_state_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5389,7 +5471,7 @@ func (x *Departed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Departed.ProtoReflect.Descriptor instead.
 func (*Departed) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{52}
+	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *Departed) GetSince() int64 {
@@ -5442,7 +5524,7 @@ const file_pontoon_meta_v1_state_proto_rawDesc = "" +
 	"\twall_time\x18\x05 \x01(\x03R\bwallTime\x12,\n" +
 	"\x12restored_wall_time\x18\x06 \x01(\x03R\x10restoredWallTime\x12\x16\n" +
 	"\x06paused\x18\a \x01(\bR\x06paused\x12\x1b\n" +
-	"\bfailover\x18\xe0\x03 \x01(\bR\bfailover\"\xfd\x02\n" +
+	"\bfailover\x18\xe0\x03 \x01(\bR\bfailover\"\xf9\x03\n" +
 	"\bSettings\x12\x14\n" +
 	"\x05grace\x18\x01 \x01(\x03R\x05grace\x12'\n" +
 	"\x0fupload_lifetime\x18\x02 \x01(\x03R\x0euploadLifetime\x12#\n" +
@@ -5455,7 +5537,13 @@ const file_pontoon_meta_v1_state_proto_rawDesc = "" +
 	"\x05trash\x18\b \x01(\v2\x16.pontoon.meta.v1.TrashR\x05trash\x12#\n" +
 	"\rforbid_public\x18\t \x01(\bR\fforbidPublic\x122\n" +
 	"\x15forbid_anonymous_push\x18\n" +
-	" \x01(\bR\x13forbidAnonymousPush\"m\n" +
+	" \x01(\bR\x13forbidAnonymousPush\x12!\n" +
+	"\frequire_totp\x18\v \x01(\tR\vrequireTotp\x129\n" +
+	"\bsecurity\x18\f \x03(\v2\x1d.pontoon.meta.v1.NamedSettingR\bsecurity\x12\x1c\n" +
+	"\tinherited\x18\r \x01(\bR\tinherited\"8\n" +
+	"\fNamedSetting\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value\"m\n" +
 	"\x05Trash\x12\x12\n" +
 	"\x04keep\x18\x01 \x01(\x03R\x04keep\x12\x1d\n" +
 	"\n" +
@@ -5983,7 +6071,7 @@ func file_pontoon_meta_v1_state_proto_rawDescGZIP() []byte {
 }
 
 var file_pontoon_meta_v1_state_proto_enumTypes = make([]protoimpl.EnumInfo, 9)
-var file_pontoon_meta_v1_state_proto_msgTypes = make([]protoimpl.MessageInfo, 53)
+var file_pontoon_meta_v1_state_proto_msgTypes = make([]protoimpl.MessageInfo, 54)
 var file_pontoon_meta_v1_state_proto_goTypes = []any{
 	(RepositoryKind)(0),    // 0: pontoon.meta.v1.RepositoryKind
 	(ManifestNature)(0),    // 1: pontoon.meta.v1.ManifestNature
@@ -5999,119 +6087,121 @@ var file_pontoon_meta_v1_state_proto_goTypes = []any{
 	(*Recovered)(nil),      // 11: pontoon.meta.v1.Recovered
 	(*Restored)(nil),       // 12: pontoon.meta.v1.Restored
 	(*Settings)(nil),       // 13: pontoon.meta.v1.Settings
-	(*Trash)(nil),          // 14: pontoon.meta.v1.Trash
-	(*Window)(nil),         // 15: pontoon.meta.v1.Window
-	(*Clock)(nil),          // 16: pontoon.meta.v1.Clock
-	(*Timelines)(nil),      // 17: pontoon.meta.v1.Timelines
-	(*Timeline)(nil),       // 18: pontoon.meta.v1.Timeline
-	(*Repository)(nil),     // 19: pontoon.meta.v1.Repository
-	(*Usage)(nil),          // 20: pontoon.meta.v1.Usage
-	(*Annotation)(nil),     // 21: pontoon.meta.v1.Annotation
-	(*ManifestBody)(nil),   // 22: pontoon.meta.v1.ManifestBody
-	(*Manifest)(nil),       // 23: pontoon.meta.v1.Manifest
-	(*ManifestCopy)(nil),   // 24: pontoon.meta.v1.ManifestCopy
-	(*Tag)(nil),            // 25: pontoon.meta.v1.Tag
-	(*PushTime)(nil),       // 26: pontoon.meta.v1.PushTime
-	(*Provenance)(nil),     // 27: pontoon.meta.v1.Provenance
-	(*Blob)(nil),           // 28: pontoon.meta.v1.Blob
-	(*Grace)(nil),          // 29: pontoon.meta.v1.Grace
-	(*Object)(nil),         // 30: pontoon.meta.v1.Object
-	(*Uploading)(nil),      // 31: pontoon.meta.v1.Uploading
-	(*Live)(nil),           // 32: pontoon.meta.v1.Live
-	(*Condemned)(nil),      // 33: pontoon.meta.v1.Condemned
-	(*Referrer)(nil),       // 34: pontoon.meta.v1.Referrer
-	(*Part)(nil),           // 35: pontoon.meta.v1.Part
-	(*Piece)(nil),          // 36: pontoon.meta.v1.Piece
-	(*Upload)(nil),         // 37: pontoon.meta.v1.Upload
-	(*PartPage)(nil),       // 38: pontoon.meta.v1.PartPage
-	(*Lock)(nil),           // 39: pontoon.meta.v1.Lock
-	(*FencingTokens)(nil),  // 40: pontoon.meta.v1.FencingTokens
-	(*TokenSeries)(nil),    // 41: pontoon.meta.v1.TokenSeries
-	(*Event)(nil),          // 42: pontoon.meta.v1.Event
-	(*NewFindings)(nil),    // 43: pontoon.meta.v1.NewFindings
-	(*NewFinding)(nil),     // 44: pontoon.meta.v1.NewFinding
-	(*Cursor)(nil),         // 45: pontoon.meta.v1.Cursor
-	(*AuditRetention)(nil), // 46: pontoon.meta.v1.AuditRetention
-	(*Node)(nil),           // 47: pontoon.meta.v1.Node
-	(*OriginRow)(nil),      // 48: pontoon.meta.v1.OriginRow
-	(*Pulls)(nil),          // 49: pontoon.meta.v1.Pulls
-	(*Applied)(nil),        // 50: pontoon.meta.v1.Applied
-	(*Witness)(nil),        // 51: pontoon.meta.v1.Witness
-	(*Chain)(nil),          // 52: pontoon.meta.v1.Chain
-	(*Defect)(nil),         // 53: pontoon.meta.v1.Defect
-	(*Collection)(nil),     // 54: pontoon.meta.v1.Collection
-	(*Linking)(nil),        // 55: pontoon.meta.v1.Linking
-	(*CycleRequest)(nil),   // 56: pontoon.meta.v1.CycleRequest
-	(*Cycle)(nil),          // 57: pontoon.meta.v1.Cycle
-	(*CycleCount)(nil),     // 58: pontoon.meta.v1.CycleCount
-	(*CycleKept)(nil),      // 59: pontoon.meta.v1.CycleKept
-	(*Backup)(nil),         // 60: pontoon.meta.v1.Backup
-	(*Departed)(nil),       // 61: pontoon.meta.v1.Departed
-	(*AnomalyAlert)(nil),   // 62: pontoon.meta.v1.AnomalyAlert
-	(Kind)(0),              // 63: pontoon.meta.v1.Kind
+	(*NamedSetting)(nil),   // 14: pontoon.meta.v1.NamedSetting
+	(*Trash)(nil),          // 15: pontoon.meta.v1.Trash
+	(*Window)(nil),         // 16: pontoon.meta.v1.Window
+	(*Clock)(nil),          // 17: pontoon.meta.v1.Clock
+	(*Timelines)(nil),      // 18: pontoon.meta.v1.Timelines
+	(*Timeline)(nil),       // 19: pontoon.meta.v1.Timeline
+	(*Repository)(nil),     // 20: pontoon.meta.v1.Repository
+	(*Usage)(nil),          // 21: pontoon.meta.v1.Usage
+	(*Annotation)(nil),     // 22: pontoon.meta.v1.Annotation
+	(*ManifestBody)(nil),   // 23: pontoon.meta.v1.ManifestBody
+	(*Manifest)(nil),       // 24: pontoon.meta.v1.Manifest
+	(*ManifestCopy)(nil),   // 25: pontoon.meta.v1.ManifestCopy
+	(*Tag)(nil),            // 26: pontoon.meta.v1.Tag
+	(*PushTime)(nil),       // 27: pontoon.meta.v1.PushTime
+	(*Provenance)(nil),     // 28: pontoon.meta.v1.Provenance
+	(*Blob)(nil),           // 29: pontoon.meta.v1.Blob
+	(*Grace)(nil),          // 30: pontoon.meta.v1.Grace
+	(*Object)(nil),         // 31: pontoon.meta.v1.Object
+	(*Uploading)(nil),      // 32: pontoon.meta.v1.Uploading
+	(*Live)(nil),           // 33: pontoon.meta.v1.Live
+	(*Condemned)(nil),      // 34: pontoon.meta.v1.Condemned
+	(*Referrer)(nil),       // 35: pontoon.meta.v1.Referrer
+	(*Part)(nil),           // 36: pontoon.meta.v1.Part
+	(*Piece)(nil),          // 37: pontoon.meta.v1.Piece
+	(*Upload)(nil),         // 38: pontoon.meta.v1.Upload
+	(*PartPage)(nil),       // 39: pontoon.meta.v1.PartPage
+	(*Lock)(nil),           // 40: pontoon.meta.v1.Lock
+	(*FencingTokens)(nil),  // 41: pontoon.meta.v1.FencingTokens
+	(*TokenSeries)(nil),    // 42: pontoon.meta.v1.TokenSeries
+	(*Event)(nil),          // 43: pontoon.meta.v1.Event
+	(*NewFindings)(nil),    // 44: pontoon.meta.v1.NewFindings
+	(*NewFinding)(nil),     // 45: pontoon.meta.v1.NewFinding
+	(*Cursor)(nil),         // 46: pontoon.meta.v1.Cursor
+	(*AuditRetention)(nil), // 47: pontoon.meta.v1.AuditRetention
+	(*Node)(nil),           // 48: pontoon.meta.v1.Node
+	(*OriginRow)(nil),      // 49: pontoon.meta.v1.OriginRow
+	(*Pulls)(nil),          // 50: pontoon.meta.v1.Pulls
+	(*Applied)(nil),        // 51: pontoon.meta.v1.Applied
+	(*Witness)(nil),        // 52: pontoon.meta.v1.Witness
+	(*Chain)(nil),          // 53: pontoon.meta.v1.Chain
+	(*Defect)(nil),         // 54: pontoon.meta.v1.Defect
+	(*Collection)(nil),     // 55: pontoon.meta.v1.Collection
+	(*Linking)(nil),        // 56: pontoon.meta.v1.Linking
+	(*CycleRequest)(nil),   // 57: pontoon.meta.v1.CycleRequest
+	(*Cycle)(nil),          // 58: pontoon.meta.v1.Cycle
+	(*CycleCount)(nil),     // 59: pontoon.meta.v1.CycleCount
+	(*CycleKept)(nil),      // 60: pontoon.meta.v1.CycleKept
+	(*Backup)(nil),         // 61: pontoon.meta.v1.Backup
+	(*Departed)(nil),       // 62: pontoon.meta.v1.Departed
+	(*AnomalyAlert)(nil),   // 63: pontoon.meta.v1.AnomalyAlert
+	(Kind)(0),              // 64: pontoon.meta.v1.Kind
 }
 var file_pontoon_meta_v1_state_proto_depIdxs = []int32{
 	13, // 0: pontoon.meta.v1.System.settings:type_name -> pontoon.meta.v1.Settings
 	12, // 1: pontoon.meta.v1.System.restored:type_name -> pontoon.meta.v1.Restored
 	11, // 2: pontoon.meta.v1.System.recovered:type_name -> pontoon.meta.v1.Recovered
-	14, // 3: pontoon.meta.v1.Settings.trash:type_name -> pontoon.meta.v1.Trash
-	15, // 4: pontoon.meta.v1.Trash.windows:type_name -> pontoon.meta.v1.Window
-	18, // 5: pontoon.meta.v1.Timelines.timelines:type_name -> pontoon.meta.v1.Timeline
-	9,  // 6: pontoon.meta.v1.Repository.created:type_name -> pontoon.meta.v1.Stamp
-	0,  // 7: pontoon.meta.v1.Repository.kind:type_name -> pontoon.meta.v1.RepositoryKind
-	9,  // 8: pontoon.meta.v1.Usage.created:type_name -> pontoon.meta.v1.Stamp
-	9,  // 9: pontoon.meta.v1.Manifest.pushed:type_name -> pontoon.meta.v1.Stamp
-	21, // 10: pontoon.meta.v1.Manifest.annotations:type_name -> pontoon.meta.v1.Annotation
-	24, // 11: pontoon.meta.v1.Manifest.copy:type_name -> pontoon.meta.v1.ManifestCopy
-	1,  // 12: pontoon.meta.v1.Manifest.nature:type_name -> pontoon.meta.v1.ManifestNature
-	9,  // 13: pontoon.meta.v1.Tag.pushed:type_name -> pontoon.meta.v1.Stamp
-	9,  // 14: pontoon.meta.v1.Tag.since:type_name -> pontoon.meta.v1.Stamp
-	27, // 15: pontoon.meta.v1.Tag.provenance:type_name -> pontoon.meta.v1.Provenance
-	26, // 16: pontoon.meta.v1.Tag.push_time:type_name -> pontoon.meta.v1.PushTime
-	2,  // 17: pontoon.meta.v1.PushTime.basis:type_name -> pontoon.meta.v1.PushBasis
-	31, // 18: pontoon.meta.v1.Object.uploading:type_name -> pontoon.meta.v1.Uploading
-	32, // 19: pontoon.meta.v1.Object.live:type_name -> pontoon.meta.v1.Live
-	33, // 20: pontoon.meta.v1.Object.condemned:type_name -> pontoon.meta.v1.Condemned
-	21, // 21: pontoon.meta.v1.Referrer.annotations:type_name -> pontoon.meta.v1.Annotation
-	9,  // 22: pontoon.meta.v1.Upload.opened:type_name -> pontoon.meta.v1.Stamp
-	35, // 23: pontoon.meta.v1.Upload.parts:type_name -> pontoon.meta.v1.Part
-	36, // 24: pontoon.meta.v1.Upload.pieces:type_name -> pontoon.meta.v1.Piece
-	3,  // 25: pontoon.meta.v1.Upload.outcome:type_name -> pontoon.meta.v1.UploadOutcome
-	37, // 26: pontoon.meta.v1.Upload.second:type_name -> pontoon.meta.v1.Upload
-	35, // 27: pontoon.meta.v1.PartPage.parts:type_name -> pontoon.meta.v1.Part
-	9,  // 28: pontoon.meta.v1.Lock.acquired:type_name -> pontoon.meta.v1.Stamp
-	41, // 29: pontoon.meta.v1.FencingTokens.series:type_name -> pontoon.meta.v1.TokenSeries
-	4,  // 30: pontoon.meta.v1.Event.action:type_name -> pontoon.meta.v1.Action
-	27, // 31: pontoon.meta.v1.Event.provenance:type_name -> pontoon.meta.v1.Provenance
-	43, // 32: pontoon.meta.v1.Event.findings:type_name -> pontoon.meta.v1.NewFindings
-	62, // 33: pontoon.meta.v1.Event.anomaly:type_name -> pontoon.meta.v1.AnomalyAlert
-	44, // 34: pontoon.meta.v1.NewFindings.worst:type_name -> pontoon.meta.v1.NewFinding
-	9,  // 35: pontoon.meta.v1.AuditRetention.set:type_name -> pontoon.meta.v1.Stamp
-	63, // 36: pontoon.meta.v1.Defect.kind:type_name -> pontoon.meta.v1.Kind
-	56, // 37: pontoon.meta.v1.Collection.requested:type_name -> pontoon.meta.v1.CycleRequest
-	57, // 38: pontoon.meta.v1.Collection.running:type_name -> pontoon.meta.v1.Cycle
-	55, // 39: pontoon.meta.v1.Collection.linking:type_name -> pontoon.meta.v1.Linking
-	9,  // 40: pontoon.meta.v1.Collection.leftovers_released:type_name -> pontoon.meta.v1.Stamp
-	9,  // 41: pontoon.meta.v1.Linking.ended:type_name -> pontoon.meta.v1.Stamp
-	9,  // 42: pontoon.meta.v1.CycleRequest.first:type_name -> pontoon.meta.v1.Stamp
-	9,  // 43: pontoon.meta.v1.CycleRequest.last:type_name -> pontoon.meta.v1.Stamp
-	9,  // 44: pontoon.meta.v1.Cycle.begun:type_name -> pontoon.meta.v1.Stamp
-	5,  // 45: pontoon.meta.v1.Cycle.trigger:type_name -> pontoon.meta.v1.CycleTrigger
-	6,  // 46: pontoon.meta.v1.Cycle.phase:type_name -> pontoon.meta.v1.CyclePhase
-	58, // 47: pontoon.meta.v1.Cycle.count:type_name -> pontoon.meta.v1.CycleCount
-	59, // 48: pontoon.meta.v1.Cycle.kept:type_name -> pontoon.meta.v1.CycleKept
-	7,  // 49: pontoon.meta.v1.Cycle.outcome:type_name -> pontoon.meta.v1.CycleOutcome
-	9,  // 50: pontoon.meta.v1.Cycle.ended:type_name -> pontoon.meta.v1.Stamp
-	56, // 51: pontoon.meta.v1.Cycle.request:type_name -> pontoon.meta.v1.CycleRequest
-	8,  // 52: pontoon.meta.v1.Backup.state:type_name -> pontoon.meta.v1.BackupState
-	9,  // 53: pontoon.meta.v1.Backup.opened:type_name -> pontoon.meta.v1.Stamp
-	9,  // 54: pontoon.meta.v1.Backup.completed:type_name -> pontoon.meta.v1.Stamp
-	9,  // 55: pontoon.meta.v1.Backup.retired:type_name -> pontoon.meta.v1.Stamp
-	56, // [56:56] is the sub-list for method output_type
-	56, // [56:56] is the sub-list for method input_type
-	56, // [56:56] is the sub-list for extension type_name
-	56, // [56:56] is the sub-list for extension extendee
-	0,  // [0:56] is the sub-list for field type_name
+	15, // 3: pontoon.meta.v1.Settings.trash:type_name -> pontoon.meta.v1.Trash
+	14, // 4: pontoon.meta.v1.Settings.security:type_name -> pontoon.meta.v1.NamedSetting
+	16, // 5: pontoon.meta.v1.Trash.windows:type_name -> pontoon.meta.v1.Window
+	19, // 6: pontoon.meta.v1.Timelines.timelines:type_name -> pontoon.meta.v1.Timeline
+	9,  // 7: pontoon.meta.v1.Repository.created:type_name -> pontoon.meta.v1.Stamp
+	0,  // 8: pontoon.meta.v1.Repository.kind:type_name -> pontoon.meta.v1.RepositoryKind
+	9,  // 9: pontoon.meta.v1.Usage.created:type_name -> pontoon.meta.v1.Stamp
+	9,  // 10: pontoon.meta.v1.Manifest.pushed:type_name -> pontoon.meta.v1.Stamp
+	22, // 11: pontoon.meta.v1.Manifest.annotations:type_name -> pontoon.meta.v1.Annotation
+	25, // 12: pontoon.meta.v1.Manifest.copy:type_name -> pontoon.meta.v1.ManifestCopy
+	1,  // 13: pontoon.meta.v1.Manifest.nature:type_name -> pontoon.meta.v1.ManifestNature
+	9,  // 14: pontoon.meta.v1.Tag.pushed:type_name -> pontoon.meta.v1.Stamp
+	9,  // 15: pontoon.meta.v1.Tag.since:type_name -> pontoon.meta.v1.Stamp
+	28, // 16: pontoon.meta.v1.Tag.provenance:type_name -> pontoon.meta.v1.Provenance
+	27, // 17: pontoon.meta.v1.Tag.push_time:type_name -> pontoon.meta.v1.PushTime
+	2,  // 18: pontoon.meta.v1.PushTime.basis:type_name -> pontoon.meta.v1.PushBasis
+	32, // 19: pontoon.meta.v1.Object.uploading:type_name -> pontoon.meta.v1.Uploading
+	33, // 20: pontoon.meta.v1.Object.live:type_name -> pontoon.meta.v1.Live
+	34, // 21: pontoon.meta.v1.Object.condemned:type_name -> pontoon.meta.v1.Condemned
+	22, // 22: pontoon.meta.v1.Referrer.annotations:type_name -> pontoon.meta.v1.Annotation
+	9,  // 23: pontoon.meta.v1.Upload.opened:type_name -> pontoon.meta.v1.Stamp
+	36, // 24: pontoon.meta.v1.Upload.parts:type_name -> pontoon.meta.v1.Part
+	37, // 25: pontoon.meta.v1.Upload.pieces:type_name -> pontoon.meta.v1.Piece
+	3,  // 26: pontoon.meta.v1.Upload.outcome:type_name -> pontoon.meta.v1.UploadOutcome
+	38, // 27: pontoon.meta.v1.Upload.second:type_name -> pontoon.meta.v1.Upload
+	36, // 28: pontoon.meta.v1.PartPage.parts:type_name -> pontoon.meta.v1.Part
+	9,  // 29: pontoon.meta.v1.Lock.acquired:type_name -> pontoon.meta.v1.Stamp
+	42, // 30: pontoon.meta.v1.FencingTokens.series:type_name -> pontoon.meta.v1.TokenSeries
+	4,  // 31: pontoon.meta.v1.Event.action:type_name -> pontoon.meta.v1.Action
+	28, // 32: pontoon.meta.v1.Event.provenance:type_name -> pontoon.meta.v1.Provenance
+	44, // 33: pontoon.meta.v1.Event.findings:type_name -> pontoon.meta.v1.NewFindings
+	63, // 34: pontoon.meta.v1.Event.anomaly:type_name -> pontoon.meta.v1.AnomalyAlert
+	45, // 35: pontoon.meta.v1.NewFindings.worst:type_name -> pontoon.meta.v1.NewFinding
+	9,  // 36: pontoon.meta.v1.AuditRetention.set:type_name -> pontoon.meta.v1.Stamp
+	64, // 37: pontoon.meta.v1.Defect.kind:type_name -> pontoon.meta.v1.Kind
+	57, // 38: pontoon.meta.v1.Collection.requested:type_name -> pontoon.meta.v1.CycleRequest
+	58, // 39: pontoon.meta.v1.Collection.running:type_name -> pontoon.meta.v1.Cycle
+	56, // 40: pontoon.meta.v1.Collection.linking:type_name -> pontoon.meta.v1.Linking
+	9,  // 41: pontoon.meta.v1.Collection.leftovers_released:type_name -> pontoon.meta.v1.Stamp
+	9,  // 42: pontoon.meta.v1.Linking.ended:type_name -> pontoon.meta.v1.Stamp
+	9,  // 43: pontoon.meta.v1.CycleRequest.first:type_name -> pontoon.meta.v1.Stamp
+	9,  // 44: pontoon.meta.v1.CycleRequest.last:type_name -> pontoon.meta.v1.Stamp
+	9,  // 45: pontoon.meta.v1.Cycle.begun:type_name -> pontoon.meta.v1.Stamp
+	5,  // 46: pontoon.meta.v1.Cycle.trigger:type_name -> pontoon.meta.v1.CycleTrigger
+	6,  // 47: pontoon.meta.v1.Cycle.phase:type_name -> pontoon.meta.v1.CyclePhase
+	59, // 48: pontoon.meta.v1.Cycle.count:type_name -> pontoon.meta.v1.CycleCount
+	60, // 49: pontoon.meta.v1.Cycle.kept:type_name -> pontoon.meta.v1.CycleKept
+	7,  // 50: pontoon.meta.v1.Cycle.outcome:type_name -> pontoon.meta.v1.CycleOutcome
+	9,  // 51: pontoon.meta.v1.Cycle.ended:type_name -> pontoon.meta.v1.Stamp
+	57, // 52: pontoon.meta.v1.Cycle.request:type_name -> pontoon.meta.v1.CycleRequest
+	8,  // 53: pontoon.meta.v1.Backup.state:type_name -> pontoon.meta.v1.BackupState
+	9,  // 54: pontoon.meta.v1.Backup.opened:type_name -> pontoon.meta.v1.Stamp
+	9,  // 55: pontoon.meta.v1.Backup.completed:type_name -> pontoon.meta.v1.Stamp
+	9,  // 56: pontoon.meta.v1.Backup.retired:type_name -> pontoon.meta.v1.Stamp
+	57, // [57:57] is the sub-list for method output_type
+	57, // [57:57] is the sub-list for method input_type
+	57, // [57:57] is the sub-list for extension type_name
+	57, // [57:57] is the sub-list for extension extendee
+	0,  // [0:57] is the sub-list for field type_name
 }
 
 func init() { file_pontoon_meta_v1_state_proto_init() }
@@ -6121,8 +6211,8 @@ func file_pontoon_meta_v1_state_proto_init() {
 	}
 	file_pontoon_meta_v1_anomaly_proto_init()
 	file_pontoon_meta_v1_refusal_proto_init()
-	file_pontoon_meta_v1_state_proto_msgTypes[14].OneofWrappers = []any{}
-	file_pontoon_meta_v1_state_proto_msgTypes[21].OneofWrappers = []any{
+	file_pontoon_meta_v1_state_proto_msgTypes[15].OneofWrappers = []any{}
+	file_pontoon_meta_v1_state_proto_msgTypes[22].OneofWrappers = []any{
 		(*Object_Uploading)(nil),
 		(*Object_Live)(nil),
 		(*Object_Condemned)(nil),
@@ -6133,7 +6223,7 @@ func file_pontoon_meta_v1_state_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pontoon_meta_v1_state_proto_rawDesc), len(file_pontoon_meta_v1_state_proto_rawDesc)),
 			NumEnums:      9,
-			NumMessages:   53,
+			NumMessages:   54,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

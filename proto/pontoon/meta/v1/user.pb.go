@@ -38,7 +38,9 @@ type User struct {
 	// True if the user was imported with an existing hash.
 	Imported bool `protobuf:"varint,8,opt,name=imported,proto3" json:"imported,omitempty"`
 	// A deleted user keeps a row with only this field and generation, so that htpasswd lines of the name stay ignored.
-	Deleted       bool `protobuf:"varint,9,opt,name=deleted,proto3" json:"deleted,omitempty"`
+	Deleted bool `protobuf:"varint,9,opt,name=deleted,proto3" json:"deleted,omitempty"`
+	// The last invitation or password reset. Its actor has seen the link, and may have used it. Since version 12.
+	Issued        *Stamp `protobuf:"bytes,20,opt,name=issued,proto3" json:"issued,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -134,6 +136,13 @@ func (x *User) GetDeleted() bool {
 		return x.Deleted
 	}
 	return false
+}
+
+func (x *User) GetIssued() *Stamp {
+	if x != nil {
+		return x.Issued
+	}
+	return nil
 }
 
 // Password is a password hash.
@@ -1059,7 +1068,7 @@ var File_pontoon_meta_v1_user_proto protoreflect.FileDescriptor
 
 const file_pontoon_meta_v1_user_proto_rawDesc = "" +
 	"\n" +
-	"\x1apontoon/meta/v1/user.proto\x12\x0fpontoon.meta.v1\x1a\x1bpontoon/meta/v1/state.proto\"\xc0\x02\n" +
+	"\x1apontoon/meta/v1/user.proto\x12\x0fpontoon.meta.v1\x1a\x1bpontoon/meta/v1/state.proto\"\xf0\x02\n" +
 	"\x04User\x12\x1b\n" +
 	"\tfull_name\x18\x01 \x01(\tR\bfullName\x12\x14\n" +
 	"\x05email\x18\x02 \x01(\tR\x05email\x125\n" +
@@ -1071,7 +1080,8 @@ const file_pontoon_meta_v1_user_proto_rawDesc = "" +
 	"\acreated\x18\x06 \x01(\v2\x16.pontoon.meta.v1.StampR\acreated\x12\x1b\n" +
 	"\tlast_used\x18\a \x01(\x03R\blastUsed\x12\x1a\n" +
 	"\bimported\x18\b \x01(\bR\bimported\x12\x18\n" +
-	"\adeleted\x18\t \x01(\bR\adeleted\"\x8c\x01\n" +
+	"\adeleted\x18\t \x01(\bR\adeleted\x12.\n" +
+	"\x06issued\x18\x14 \x01(\v2\x16.pontoon.meta.v1.StampR\x06issued\"\x8c\x01\n" +
 	"\bPassword\x12\x16\n" +
 	"\x06scheme\x18\x01 \x01(\tR\x06scheme\x12\x16\n" +
 	"\x06sealed\x18\x02 \x01(\fR\x06sealed\x12\x1e\n" +
@@ -1183,24 +1193,25 @@ var file_pontoon_meta_v1_user_proto_depIdxs = []int32{
 	1,  // 0: pontoon.meta.v1.User.password:type_name -> pontoon.meta.v1.Password
 	2,  // 1: pontoon.meta.v1.User.totp:type_name -> pontoon.meta.v1.Totp
 	14, // 2: pontoon.meta.v1.User.created:type_name -> pontoon.meta.v1.Stamp
-	14, // 3: pontoon.meta.v1.Password.changed:type_name -> pontoon.meta.v1.Stamp
-	14, // 4: pontoon.meta.v1.Totp.enrolled:type_name -> pontoon.meta.v1.Stamp
-	3,  // 5: pontoon.meta.v1.CreateUser.link:type_name -> pontoon.meta.v1.PasswordLink
-	1,  // 6: pontoon.meta.v1.CreateUser.password:type_name -> pontoon.meta.v1.Password
-	6,  // 7: pontoon.meta.v1.ImportUsers.users:type_name -> pontoon.meta.v1.ImportedUser
-	1,  // 8: pontoon.meta.v1.ImportedUser.password:type_name -> pontoon.meta.v1.Password
-	3,  // 9: pontoon.meta.v1.UpdateUser.link:type_name -> pontoon.meta.v1.PasswordLink
-	1,  // 10: pontoon.meta.v1.UpdateUser.password:type_name -> pontoon.meta.v1.Password
-	1,  // 11: pontoon.meta.v1.RedeemLink.password:type_name -> pontoon.meta.v1.Password
-	1,  // 12: pontoon.meta.v1.ChangeCredentials.password:type_name -> pontoon.meta.v1.Password
-	2,  // 13: pontoon.meta.v1.ChangeCredentials.totp:type_name -> pontoon.meta.v1.Totp
-	2,  // 14: pontoon.meta.v1.ChangeCredentials.recovery_codes:type_name -> pontoon.meta.v1.Totp
-	13, // 15: pontoon.meta.v1.ResealUsers.values:type_name -> pontoon.meta.v1.ResealedValue
-	16, // [16:16] is the sub-list for method output_type
-	16, // [16:16] is the sub-list for method input_type
-	16, // [16:16] is the sub-list for extension type_name
-	16, // [16:16] is the sub-list for extension extendee
-	0,  // [0:16] is the sub-list for field type_name
+	14, // 3: pontoon.meta.v1.User.issued:type_name -> pontoon.meta.v1.Stamp
+	14, // 4: pontoon.meta.v1.Password.changed:type_name -> pontoon.meta.v1.Stamp
+	14, // 5: pontoon.meta.v1.Totp.enrolled:type_name -> pontoon.meta.v1.Stamp
+	3,  // 6: pontoon.meta.v1.CreateUser.link:type_name -> pontoon.meta.v1.PasswordLink
+	1,  // 7: pontoon.meta.v1.CreateUser.password:type_name -> pontoon.meta.v1.Password
+	6,  // 8: pontoon.meta.v1.ImportUsers.users:type_name -> pontoon.meta.v1.ImportedUser
+	1,  // 9: pontoon.meta.v1.ImportedUser.password:type_name -> pontoon.meta.v1.Password
+	3,  // 10: pontoon.meta.v1.UpdateUser.link:type_name -> pontoon.meta.v1.PasswordLink
+	1,  // 11: pontoon.meta.v1.UpdateUser.password:type_name -> pontoon.meta.v1.Password
+	1,  // 12: pontoon.meta.v1.RedeemLink.password:type_name -> pontoon.meta.v1.Password
+	1,  // 13: pontoon.meta.v1.ChangeCredentials.password:type_name -> pontoon.meta.v1.Password
+	2,  // 14: pontoon.meta.v1.ChangeCredentials.totp:type_name -> pontoon.meta.v1.Totp
+	2,  // 15: pontoon.meta.v1.ChangeCredentials.recovery_codes:type_name -> pontoon.meta.v1.Totp
+	13, // 16: pontoon.meta.v1.ResealUsers.values:type_name -> pontoon.meta.v1.ResealedValue
+	17, // [17:17] is the sub-list for method output_type
+	17, // [17:17] is the sub-list for method input_type
+	17, // [17:17] is the sub-list for extension type_name
+	17, // [17:17] is the sub-list for extension extendee
+	0,  // [0:17] is the sub-list for field type_name
 }
 
 func init() { file_pontoon_meta_v1_user_proto_init() }

@@ -171,7 +171,9 @@ type WebhookOptions struct {
 	// The limit of one request. 0 selects the default.
 	Timeout int64 `protobuf:"varint,3,opt,name=timeout,proto3" json:"timeout,omitempty"`
 	// Also deliver the tag pushes that are not new images.
-	AllPushes     bool `protobuf:"varint,4,opt,name=all_pushes,json=allPushes,proto3" json:"all_pushes,omitempty"`
+	AllPushes bool `protobuf:"varint,4,opt,name=all_pushes,json=allPushes,proto3" json:"all_pushes,omitempty"`
+	// Connect through the node's HTTP proxy. Since version 12.
+	HttpProxy     bool `protobuf:"varint,5,opt,name=http_proxy,json=httpProxy,proto3" json:"http_proxy,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -234,6 +236,13 @@ func (x *WebhookOptions) GetAllPushes() bool {
 	return false
 }
 
+func (x *WebhookOptions) GetHttpProxy() bool {
+	if x != nil {
+		return x.HttpProxy
+	}
+	return false
+}
+
 // WebhookMaker is the identity whose permissions a webhook or mirror uses. It is the creator's Actor without the login
 // secret, but with that secret's limit.
 type WebhookMaker struct {
@@ -247,7 +256,7 @@ type WebhookMaker struct {
 	Limit   *Limit `protobuf:"bytes,6,opt,name=limit,proto3" json:"limit,omitempty"`
 	// True if the subject was removed. A new subject with the same name does not inherit the webhook.
 	Gone bool `protobuf:"varint,7,opt,name=gone,proto3" json:"gone,omitempty"`
-	// After a HandOver: the subject that chose the settings. Since version 11.
+	// The subject that chose the target, after a HandOver (since version 11) or another subject's update (since version 12).
 	Author        string `protobuf:"bytes,8,opt,name=author,proto3" json:"author,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -689,7 +698,8 @@ func (x *CreateWebhook) GetAfter() uint64 {
 // notices are kept. Since version 10.
 type UpdateWebhook struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The command is rejected (conflict) unless created and updated have their current values.
+	// The command is rejected (conflict) unless created and updated have their current values. The proposer sets maker if the
+	// receiver's URL is unchanged, so that its author stays recorded.
 	Webhook       *Webhook `protobuf:"bytes,1,opt,name=webhook,proto3" json:"webhook,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1209,14 +1219,16 @@ const file_pontoon_meta_v1_webhook_proto_rawDesc = "" +
 	"\x05again\x18\n" +
 	" \x01(\x05R\x05again\x12\x18\n" +
 	"\aupdated\x18\v \x01(\x04R\aupdated\x129\n" +
-	"\aoptions\x18\f \x01(\v2\x1f.pontoon.meta.v1.WebhookOptionsR\aoptions\"~\n" +
+	"\aoptions\x18\f \x01(\v2\x1f.pontoon.meta.v1.WebhookOptionsR\aoptions\"\x9d\x01\n" +
 	"\x0eWebhookOptions\x12\x12\n" +
 	"\x04tags\x18\x01 \x03(\tR\x04tags\x12\x1f\n" +
 	"\vexcept_tags\x18\x02 \x03(\tR\n" +
 	"exceptTags\x12\x18\n" +
 	"\atimeout\x18\x03 \x01(\x03R\atimeout\x12\x1d\n" +
 	"\n" +
-	"all_pushes\x18\x04 \x01(\bR\tallPushes\"\xe4\x01\n" +
+	"all_pushes\x18\x04 \x01(\bR\tallPushes\x12\x1d\n" +
+	"\n" +
+	"http_proxy\x18\x05 \x01(\bR\thttpProxy\"\xe4\x01\n" +
 	"\fWebhookMaker\x12\x18\n" +
 	"\asubject\x18\x01 \x01(\tR\asubject\x12\x16\n" +
 	"\x06source\x18\x02 \x01(\tR\x06source\x12\x18\n" +
