@@ -87,6 +87,11 @@ func (t webhooks) check(w *metav1.Webhook, isNew bool) error {
 			return err
 		}
 	}
+	if w.GetOptions().GetHttpProxy() && !t.tx.rights.Allows(policy.Administer, policy.Everything) {
+		return Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_WEBHOOK,
+			"webhook %s: only an admin of ** can save a webhook that uses the HTTP proxy: ask one, or turn the option off",
+			w.GetName()).See("http_proxy")
+	}
 	if strings.HasPrefix(t.tx.rights.Subject(), policy.KindForeign) {
 		return Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_WEBHOOK,
 			"the permissions of a token server's token cannot be checked later: create the webhook as a user or robot")

@@ -55,3 +55,14 @@ func TestChatFormatsNeedAFinalizedUpgrade(t *testing.T) {
 	}
 	f.want("socket", "UpdateWebhook", "{'name':'w','fields':['format'],'format':'slack'}", "failed_precondition")
 }
+
+func TestOnlyARegistryWideAdminChoosesAReceiverBehindTheProxy(t *testing.T) {
+	f := newAccessFixture(t)
+	const create = `create_webhook {webhook {name: "pay/w" repositories: "pay/**" options {http_proxy: true}}}`
+	if err := f.command("lead", create); meta.KindOf(err) != metav1.Kind_KIND_DENIED {
+		t.Errorf("a project admin: got %v", err)
+	}
+	f.mustCommand("root", create)
+	f.want("lead", "UpdateWebhook", "{'name':'pay/w','fields':['url']}", "permission_denied", "HTTP proxy")
+	f.want("root", "UpdateWebhook", "{'name':'pay/w','fields':['url']}")
+}

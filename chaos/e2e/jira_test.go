@@ -14,7 +14,8 @@ import (
 )
 
 // TestLeaderKilledAfterCreatingAJiraIssueCreatesNoDuplicate kills the leader when Jira has created an issue but not yet
-// responded. Jira's search does not find the issue for the next leader's first three attempts.
+// responded. Jira's search does not find the issue for the next leader's first three attempts. The nodes reach Jira only
+// through an HTTP proxy, which is the test server too.
 func TestLeaderKilledAfterCreatingAJiraIssueCreatesNoDuplicate(t *testing.T) {
 	t.Parallel()
 	var searches atomic.Int32
@@ -28,11 +29,12 @@ func TestLeaderKilledAfterCreatingAJiraIssueCreatesNoDuplicate(t *testing.T) {
 		<-r.Context().Done()
 	}))
 	t.Cleanup(server.Close)
+	closed := "http://" + strings.Replace(harness.FreeAddr(t), "127.0.0.1", "0.0.0.0", 1) // loopback would bypass the proxy
 	const report = `{"vulnerabilities": [{"id": "CVE-2024-3094", "package": "xz", "version": "5.6.0", "severity": "Critical"}]}`
-	d := harness.NewCluster(t, harness.NewBucket(t), harness.Options{NoBalancer: true, ExtraYAML: fmt.Sprintf(`egress: {allow: [127.0.0.1]}
+	d := harness.NewCluster(t, harness.NewBucket(t), harness.Options{NoBalancer: true, Env: []string{"HTTP_PROXY=" + server.URL}, ExtraYAML: fmt.Sprintf(`egress: {allow: [127.0.0.1, 0.0.0.0]}
 scan: {scanners: [{name: fixed, command: [sh, -c, 'echo "$0"', %q]}]}
-jira: {url: %q, user: %s, token: %s, project: %s, interval: 1s}
-`, report, server.URL, jiramock.User, jiramock.Token, jiramock.Project)})
+jira: {url: %q, httpproxy: true, user: %s, token: %s, project: %s, interval: 1s}
+`, report, closed, jiramock.User, jiramock.Token, jiramock.Project)})
 
 	leader, _ := d.Roles()
 	client, config, layer := harness.NewClient(leader.URL()), []byte(`{"os": "linux", "architecture": "amd64"}`), []byte("layer")

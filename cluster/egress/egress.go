@@ -19,6 +19,7 @@ import (
 	"net"
 	"net/http"
 	"net/netip"
+	"net/url"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -99,6 +100,38 @@ func (d *Dialer) Transport() *http.Transport {
 	t := outbound.Transport(d.DialContext)
 	t.MaxIdleConns, t.MaxResponseHeaderBytes = 100, 64<<10
 	return t
+}
+
+// ProxyTransport is like Transport, but uses the HTTP proxy that choose returns, if any. The proxy's address must be allowed, and
+// the destination must pass CheckProxied. The proxy resolves the destination again without that check, so only a registry-wide
+// admin or an operator may supply its URL. choose may be nil.
+func (d *Dialer) ProxyTransport(choose func(*http.Request) (*url.URL, error)) *http.Transport {
+	t := d.Transport()
+	if choose == nil {
+		return t
+	}
+	t.Proxy = func(req *http.Request) (*url.URL, error) {
+		proxy, err := choose(req)
+		if proxy == nil || err != nil {
+			return nil, err
+		}
+		return proxy, d.CheckProxied(req.Context(), req.URL.Hostname())
+	}
+	t.OnProxyConnectResponse = func(_ context.Context, _ *url.URL, _ *http.Request, res *http.Response) error {
+		if res.StatusCode != http.StatusOK {
+			return ProxyRejection(res.StatusCode)
+		}
+		return nil
+	}
+	return t
+}
+
+// ProxyRejection is the status with which an HTTP proxy has rejected a connection.
+type ProxyRejection int
+
+// Error implements error. It does not quote the proxy's response.
+func (status ProxyRejection) Error() string {
+	return fmt.Sprintf("the HTTP proxy responded with %d %s", int(status), http.StatusText(int(status)))
 }
 
 // DialContext connects to the first allowed address of host:port that accepts the connection.

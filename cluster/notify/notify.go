@@ -36,6 +36,7 @@ import (
 	"context"
 	"log/slog"
 	"net/http"
+	"net/url"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -87,7 +88,7 @@ type Keys interface {
 	Unseal(purpose string, sealed []byte) (plain []byte, stale bool, err error)
 }
 
-// Config configures a Notifier. All fields except Endpoints and Host are required.
+// Config configures a Notifier. All fields except Endpoints, Proxy and Host are required.
 type Config struct {
 	Ledger meta.Ledger
 	Keys   Keys
@@ -96,6 +97,8 @@ type Config struct {
 	// Endpoints come from the configuration file. They are trusted, and bypass the egress filter of Dialer.
 	Endpoints []Endpoint
 	Dialer    *egress.Dialer
+	// Proxy selects the HTTP proxy of webhooks with the option http_proxy, as in http.Transport.
+	Proxy func(*http.Request) (*url.URL, error)
 	// Patience is how long an event must keep failing before it is considered for dead-lettering.
 	Patience time.Duration
 	// Host is the registry URL that clients use. If it is empty, messages use the host of the client's request, or else
@@ -108,12 +111,12 @@ type Config struct {
 
 // Notifier delivers webhook events. It is safe for concurrent use.
 type Notifier struct {
-	cfg              Config
-	started          time.Time
-	filtered, direct *http.Client
-	leading          atomic.Bool
-	subscribers      atomic.Pointer[pullSubscribers]
-	pacer            pacer
+	cfg                       Config
+	started                   time.Time
+	filtered, proxied, direct *http.Client
+	leading                   atomic.Bool
+	subscribers               atomic.Pointer[pullSubscribers]
+	pacer                     pacer
 	// requests has an element for each request in progress.
 	requests chan struct{}
 	// renewed maps a webhook's name to the Endpoint last passed to Renew.
@@ -131,6 +134,7 @@ func New(c Config) *Notifier {
 	n := &Notifier{
 		cfg: c, started: time.Now(), requests: make(chan struct{}, maxRequests), pacer: pacer{next: map[receiver]time.Time{}},
 		filtered: &http.Client{Transport: c.Dialer.Transport(), CheckRedirect: checkRedirect},
+		proxied:  &http.Client{Transport: c.Dialer.ProxyTransport(c.Proxy), CheckRedirect: checkRedirect},
 		direct:   &http.Client{Transport: direct, CheckRedirect: checkRedirect},
 	}
 	n.subscribers.Store(&pullSubscribers{})
@@ -148,6 +152,7 @@ func (n *Notifier) Renew(endpoints []Endpoint) {
 // node calls it.
 func (n *Notifier) Run(ctx context.Context) error {
 	defer n.filtered.CloseIdleConnections()
+	defer n.proxied.CloseIdleConnections()
 	defer n.direct.CloseIdleConnections()
 	var senders sync.WaitGroup
 	defer senders.Wait()

@@ -115,6 +115,8 @@ func (n *Notifier) post(ctx context.Context, h *hook, m payload.Message) (status
 	client := n.filtered
 	if isConfigured(h.row) {
 		client, req.Host = n.direct, cmp.Or(req.Header.Get("Host"), req.Host)
+	} else if h.row.GetOptions().GetHttpProxy() {
+		client = n.proxied
 	}
 	res, err := client.Do(req)
 	if err != nil {
@@ -128,6 +130,12 @@ func (n *Notifier) post(ctx context.Context, h *hook, m payload.Message) (status
 // describeError describes a failed request without quoting err. Errors of net/http contain the URL, and the response of a
 // server that does not speak HTTP.
 func describeError(err error, timeout time.Duration) string {
+	if op, ok := errors.AsType[*net.OpError](err); ok && op.Op == "proxyconnect" {
+		return "cannot connect to the HTTP proxy: " + strings.ReplaceAll(describeError(op.Err, timeout), "receiver", "proxy")
+	}
+	if rejection, ok := errors.AsType[egress.ProxyRejection](err); ok {
+		return rejection.Error()
+	}
 	for _, known := range []error{egress.ErrForbidden, errRedirect} {
 		if errors.Is(err, known) {
 			return known.Error()

@@ -233,27 +233,18 @@ func limitsOf(row *metav1.Remote) remote.Limits {
 
 // newTransport returns the transport for a stored remote, which connects through the egress filter (REMOTES-1).
 func (r *Remotes) newTransport(row *metav1.Remote) *http.Transport {
-	t := r.cfg.Dialer.Transport()
+	proxy := r.cfg.Proxy
+	if strings.Contains(row.GetName(), "/") { // a project's admins choose this URL
+		proxy = nil
+	}
+	t := r.cfg.Dialer.ProxyTransport(proxy)
 	t.MaxIdleConnsPerHost = idlePerHost
 	if row.GetCa() != "" {
 		roots := pemfile.SystemPool()
 		_ = pemfile.AddTo(roots, []byte(row.GetCa())) // validated when the remote was stored
 		t.TLSClientConfig = &tls.Config{RootCAs: roots}
 	}
-	if r.cfg.Proxy != nil && !strings.Contains(row.GetName(), "/") {
-		t.Proxy = r.checkedProxy
-	}
 	return t
-}
-
-// checkedProxy returns the HTTP proxy for a request, after checking the host as far as this node can resolve it. The
-// proxy resolves the host again without that check, which is why a project's remote never uses the proxy.
-func (r *Remotes) checkedProxy(req *http.Request) (*url.URL, error) {
-	proxy, err := r.cfg.Proxy(req)
-	if proxy == nil || err != nil {
-		return nil, err
-	}
-	return proxy, r.cfg.Dialer.CheckProxied(req.Context(), req.URL.Hostname())
 }
 
 // checkEgress returns egress.ErrForbidden or nil. It ignores DNS errors, because the name may resolve later or on another

@@ -20,6 +20,7 @@ type JiraConfig struct {
 	Repositories                                []string
 	PerHour                                     int64
 	Interval                                    time.Duration
+	HTTPProxy                                   bool
 }
 
 var jiraProjectKey = regexp.MustCompile(`^[A-Z][A-Z0-9_]{0,254}$`)
@@ -45,6 +46,8 @@ func jiraKeys(c *JiraConfig) []key {
 		{path: "jira.token", into: text{&c.Token, nil}, secret: true, doc: "API token or personal access token."},
 		{path: "jira.tokenfile", into: text{&c.TokenFile, nil}, file: "put the Jira token there",
 			doc: "File with the token, instead of jira.token. A change needs no restart."},
+		{path: "jira.httpproxy", into: flag{&c.HTTPProxy}, def: "false",
+			doc: "Connects through the proxy in HTTPS_PROXY or HTTP_PROXY. The section egress applies to the proxy and to Jira."},
 		{path: "jira.project", into: text{&c.Project, nil}, doc: "Key of the Jira project for new issues, such as SEC."},
 		{path: "jira.issuetype", into: text{&c.IssueType, nil}, def: "Task", doc: "Name of the issue type of new issues."},
 		{path: "jira.label", into: text{&c.Label, label}, def: "pontoon",

@@ -13,6 +13,9 @@ func (r *registry) openJira(context.Context) error {
 		return err
 	}
 	transport := r.egress.Transport()
+	if r.cfg.Jira.HTTPProxy {
+		transport = r.egress.ProxyTransport(r.httpProxy)
+	}
 	c.Ledger, c.Log, c.Transport = r.ledger, r.log, transport
 	job := jira.New(c)
 	if c.URL != "" {

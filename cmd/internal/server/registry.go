@@ -4,6 +4,7 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
+	"net/url"
 	"sync/atomic"
 	"time"
 
@@ -87,7 +88,8 @@ type registry struct {
 	denials   *denials.Log
 	doctor    *doctor.Node
 	egress    *egress.Dialer // filters the outbound connections of remotes, webhooks and scanners
-	fleet     *fleet.Fleet   // nil unless agents are enabled
+	httpProxy func(*http.Request) (*url.URL, error)
+	fleet     *fleet.Fleet // nil unless agents are enabled
 	gc        *garbageCollection
 	mirrors   *mirror.Mirrors
 	notifier  *notify.Notifier // delivers webhooks

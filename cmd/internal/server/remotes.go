@@ -23,14 +23,14 @@ func (r *registry) openRemotes(context.Context) error {
 		return err
 	}
 	filter.Own = r.ownHosts
-	httpProxy := http.ProxyFromEnvironment
+	r.httpProxy = http.ProxyFromEnvironment
 	if sim := r.process.Simulation; sim != nil {
-		filter.Dial, filter.Resolve, httpProxy = sim.Dial, sim.Resolve, nil
+		filter.Dial, filter.Resolve, r.httpProxy = sim.Dial, sim.Resolve, nil
 		filter.Interfaces = func() ([]net.Addr, error) { return nil, nil }
 	}
 	r.egress = egress.New(filter)
 	r.remotes = remotes.New(remotes.Config{
-		Ledger: r.ledger, Keys: r.trust, Log: r.log, Dialer: r.egress, Direct: filter.Dial, Proxy: httpProxy, Leader: r.remoteLeaderConn,
+		Ledger: r.ledger, Keys: r.trust, Log: r.log, Dialer: r.egress, Direct: filter.Dial, Proxy: r.httpProxy, Leader: r.remoteLeaderConn,
 		UserAgent: "pontoon/" + r.process.Release,
 	})
 	if host := r.node.Transport(); host != nil {

@@ -11,7 +11,7 @@ func (r *registry) openWebhooks(context.Context) error {
 	r.notifier = notify.New(notify.Config{
 		Ledger: r.ledger, Keys: r.trust, Log: r.log, NodeID: r.node.ID(), Dialer: r.egress, HasUser: r.auth.HasUser,
 		Endpoints: r.cfg.Notifications.Endpoints, Patience: r.cfg.Notifications.Patience,
-		Host: r.cfg.HTTP.Host, Own: r.registryURL,
+		Host: r.cfg.HTTP.Host, Own: r.registryURL, Proxy: r.httpProxy,
 	})
 	addLeaderJob(r.node, "webhooks", r.notifier.Lead)
 	return r.metrics.WatchWebhooks(r.notifier.Figures)

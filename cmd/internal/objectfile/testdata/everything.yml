@@ -75,6 +75,7 @@ webhooks:
     except_tags: "*-rc*"
     timeout: 1m
     all_pushes: true
+    http_proxy: true
 exemptions:
   - {name: team/xz, id: CVE-2024-3094, reason: xz is never run, until: "2999-01-31"}
 descriptions:
