@@ -57,6 +57,7 @@ const NewestVersion = 12
 //	   collected images enter the trash; restores in caches; former tags limit deletions by digest, and are indexed
 //	   revocations and aliases follow a renamed repository; a new cache covers no alias
 //	   the issuers of links and of the logins of remotes; restores keep mirrors and webhooks revoked
+//	   security settings for standbys, which a failover keeps; webhooks behind an HTTP proxy
 const (
 	versionOfStart        = 1
 	versionOfRaises       = 2

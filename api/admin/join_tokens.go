@@ -26,7 +26,8 @@ func (s joinTokenService) CreateJoinToken(
 ) (*adminv1.CreateJoinTokenResponse, error) {
 	if s.generate == nil {
 		return nil, meta.Refuse(metav1.Kind_KIND_UNSUPPORTED, metav1.Noun_NOUN_NODE,
-			"a single node accepts no other nodes: configure cluster.join, cluster.secretfile and shared storage first")
+			"a single node accepts no other nodes: configure cluster.join, cluster.secretfile and shared storage first. "+
+				"The secret file must contain the present secret, which is by default the file secret in the data directory")
 	}
 	token, err := s.generate()
 	if err != nil {

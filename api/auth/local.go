@@ -68,6 +68,18 @@ func (a *Authenticator) HtpasswdUsers() []string {
 	return a.withoutIgnored(slices.Sorted(maps.Keys(a.users.snapshot().hashes)))
 }
 
+// HtpasswdEntries returns the loaded lines of HtpasswdUsers. They contain password hashes.
+func (a *Authenticator) HtpasswdEntries() (lines []string) {
+	if a.users == nil {
+		return nil
+	}
+	hashes := a.users.snapshot().hashes
+	for _, name := range a.withoutIgnored(slices.Sorted(maps.Keys(hashes))) {
+		lines = append(lines, name+":"+string(hashes[name]))
+	}
+	return lines
+}
+
 // withoutIgnored deletes the names that have or had a local user.
 func (a *Authenticator) withoutIgnored(names []string) []string {
 	a.readLocal(func(access meta.Access) {

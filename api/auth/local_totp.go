@@ -44,13 +44,14 @@ var (
 		"log in to the web console with the password, or run `pontoon account totp enroll HOST`")
 )
 
-// RequiresTOTP reports whether this node requires a second factor of a local user. The admins of projects do not count as
-// admins, because any of them could lock out another user by granting that role.
+// RequiresTOTP reports whether this node or the cluster requires a second factor of a local user. The admins of projects do not
+// count as admins, because any of them could lock out another user by granting that role.
 func (a *Authenticator) RequiresTOTP(access meta.Access, subject string) bool {
-	if a.cfg.RequireTOTP == TOTPForAdmins {
+	level := access.TOTPLevel(a.cfg.RequireTOTP)
+	if level == TOTPForAdmins {
 		return access.Rules().For(policy.Identity{Subject: subject}, nil).Allows(policy.Administer, policy.Everything)
 	}
-	return a.cfg.RequireTOTP == TOTPForAll
+	return level == TOTPForAll
 }
 
 // foldCode removes separators from a code, and converts lowercase letters and full-width digits.

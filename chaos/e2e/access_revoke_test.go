@@ -111,8 +111,11 @@ func TestLoginsWorkAcrossNodes(t *testing.T) {
 }
 
 // checkDifferentSalts verifies that each node's tokens work on all nodes, although their htpasswd files have different
-// salts.
+// salts. Doctor cannot distinguish these from different passwords.
 func checkDifferentSalts(g *harness.AuthCluster, s harness.TinyImage) {
+	if said := strings.Join(g.Nodes[0].Doctor(), "\n"); !strings.Contains(said, "the content of auth.htpasswd.path is") {
+		g.T.Errorf("doctor does not report the different files:\n%s", said)
+	}
 	for _, n := range g.Nodes {
 		harness.Must(g.T, g.CheckAllNodes(harness.NewClient(n.URL()).Bearer(g.T, harness.User("ann"), s.Repo), http.StatusOK, s.TagPath()))
 	}

@@ -1,6 +1,7 @@
 package standby
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -80,7 +81,7 @@ func (s *Standby) beginFailover(ctx context.Context, o Options) (m replica.Marke
 	if s.current == nil {
 		return m, errors.Join(errors.New("this node has not loaded the registry's state"), s.problem)
 	}
-	if err := cluster.HasState(s.cfg.DataDir); err != nil {
+	if err := cmp.Or(cluster.HasState(s.cfg.DataDir), s.checkLogin()); err != nil {
 		return m, err
 	}
 	if m, err = s.readMarker(ctx); err != nil || o.Preview {

@@ -57,7 +57,9 @@ type Config struct {
 	DataDir, Node string
 	// MaxAge is how old the state may be and still be served.
 	MaxAge time.Duration
-	Log    *slog.Logger
+	// NoLogin means that the node allows everything without a login. It then cannot stand in for a cluster that has logins.
+	NoLogin bool
+	Log     *slog.Logger
 }
 
 // Standby is a read-only copy of a cluster's state. It is safe for concurrent use.
@@ -343,10 +345,26 @@ func (s *Standby) openView() (*meta.View, error) {
 	if age := time.Since(s.asOf); age > s.maxAge {
 		return nil, unavailable("the standby site is %v behind the primary site, which is more than standby.maxage", age.Round(time.Second))
 	}
+	if err := s.checkLogin(); err != nil {
+		return nil, err
+	}
 	v := s.current.View()
 	v.MarkStale()
 	v.AwaitLayers(s.arrivals)
 	return v, nil
+}
+
+// checkLogin returns an error if the primary site requires a login, and this node does not. A state must be loaded.
+func (s *Standby) checkLogin() error {
+	if !s.cfg.NoLogin {
+		return nil
+	}
+	v := s.current.View()
+	defer v.Close()
+	if v.Access().RequiresLogin() {
+		return unavailable("the primary site requires a login, and this standby node does not: copy the section auth, and restart the node")
+	}
+	return nil
 }
 
 func unavailable(format string, args ...any) error {

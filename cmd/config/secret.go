@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/user"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -50,6 +51,27 @@ func (v *validator) checkSecretSurvives() {
 		v.notice("cluster.secretfile", "%s", warning)
 		v.Warnings = append(v.Warnings, v.keys.notices[len(v.keys.notices)-1])
 	}
+}
+
+// FormerSecrets returns the secrets that the node generated before cluster.secretfile was set, if that file lacks them.
+func (c *Config) FormerSecrets() []string {
+	former, _, formerErr := cluster.ReadSecretFile(filepath.Join(c.Cluster.DataDir, generatedSecretFile))
+	if formerErr != nil { // usually there is no such file
+		return nil
+	}
+	current, _, _ := cluster.ReadSecretFile(c.SecretPath()) // Secrets reports the error
+	return slices.DeleteFunc(former, func(secret string) bool { return slices.Contains(current, secret) })
+}
+
+// checkFormerSecret warns if stored values may be encrypted with a secret that the node no longer loads.
+func (v *validator) checkFormerSecret() {
+	if len(v.FormerSecrets()) == 0 {
+		return
+	}
+	v.notice("cluster.secretfile", "lacks the secret in %s, with which this node may have encrypted passwords, webhooks, remotes and "+
+		"ACME keys: append that secret to %s as the last line. Once `pontoon cluster trust` shows that it is unused, "+
+		"remove the line and delete the old file", filepath.Join(v.Cluster.DataDir, generatedSecretFile), v.SecretPath())
+	v.Warnings = append(v.Warnings, v.keys.notices[len(v.keys.notices)-1])
 }
 
 // Secrets reads the cluster secrets. If cluster.secretfile is not set, the first call generates one.

@@ -37,6 +37,16 @@ type BundleFile struct {
 	Content []byte `json:"content"`
 }
 
+// existsAt reports whether this host has a regular file with the same content at an absolute path.
+func (f BundleFile) existsAt(path string) bool {
+	info, err := os.Stat(path)
+	if err != nil || !filepath.IsAbs(path) || !info.Mode().IsRegular() || info.Size() != int64(len(f.Content)) {
+		return false
+	}
+	content, err := os.ReadFile(path)
+	return err == nil && bytes.Equal(content, f.Content)
+}
+
 // ClusterSecrets returns the cluster secrets in the bundle.
 func (b *Bundle) ClusterSecrets() []string {
 	for _, f := range b.Files {
@@ -185,8 +195,9 @@ func (s *sharing) addFile(key, path string) error {
 	return err
 }
 
-// Localize returns the configuration file of a joining host, and the files that it refers to in dir. A listener that was bound
-// to one address of the other host is bound to address. overrides have the form KEY=VALUE.
+// Localize returns the configuration file of a joining host, and the files that must be copied to dir. A file that this host
+// has under the same path, as on a shared mount, keeps that path. The cluster secret is always copied, because it is rotated node
+// by node. A listener that was bound to one address of the other host is bound to address. overrides have the form KEY=VALUE.
 func (b *Bundle) Localize(dir, address string, overrides []string) (body []byte, files []BundleFile, err error) {
 	root, problem := Document("the cluster's configuration", []byte(b.Settings), "settings")
 	if problem != nil {
@@ -197,7 +208,15 @@ func (b *Bundle) Localize(dir, address string, overrides []string) (body []byte,
 		if filepath.Base(f.Name) != f.Name || !filepath.IsLocal(f.Name) {
 			return nil, nil, fmt.Errorf("the cluster sent a file with the invalid name %q", f.Name)
 		}
+		overridden := slices.ContainsFunc(overrides, func(o string) bool {
+			return strings.HasPrefix(o, f.Key+"=") || strings.HasPrefix(o, parentOf(f.Key)+"=")
+		})
+		isShared := f.Key != "cluster.secretfile" && f.existsAt(cmp.Or(nodeAt(local.root, f.Key), scalar("")).Value)
+		if overridden || isShared {
+			continue
+		}
 		local.put(f.Key, literal(filepath.Join(dir, f.Name)))
+		files = append(files, f)
 	}
 	for _, key := range listenKeys {
 		listen := cmp.Or(nodeAt(local.root, key), scalar("")).Value
@@ -208,14 +227,6 @@ func (b *Bundle) Localize(dir, address string, overrides []string) (body []byte,
 		}
 	}
 	local.override(overrides)
-	for _, f := range b.Files {
-		overridden := slices.ContainsFunc(overrides, func(o string) bool {
-			return strings.HasPrefix(o, f.Key+"=") || strings.HasPrefix(o, parentOf(f.Key)+"=")
-		})
-		if !overridden {
-			files = append(files, f)
-		}
-	}
 	out := bytes.NewBufferString("# Written by `pontoon cluster join`. `pontoon config keys` lists all settings.\n")
 	enc := yaml.NewEncoder(out)
 	enc.SetIndent(2)

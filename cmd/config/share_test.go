@@ -1,7 +1,9 @@
 package config
 
 import (
+	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -36,8 +38,9 @@ func shareAndLocalize(t *testing.T, file string, env []string, overrides ...stri
 	check(err)
 	shared, err = first.Share(host, "a:7946")
 	check(err)
+	check(os.Rename(from, from+".hidden")) // the joining host lacks these files
 	body, files, err := shared.Localize(to, "192.0.2.14", overrides)
-	check(err)
+	check(errors.Join(err, os.Rename(from+".hidden", from)))
 	if strings.Contains(string(body), from) {
 		t.Errorf("the configuration refers to a file of the first node:\n%s", body)
 	}
@@ -86,6 +89,7 @@ auth:
 notifications: {endpoints: [{name: off, disabled: true}, {name: n, url: "https://example.com", headers: {Authorization: [Bearer x]}}]}
 stores: [{name: old, s3: {bucket: old, region: r, cafile: DIR/ca.crt}}, {name: same}]
 backup: {s3: {bucket: backups}, keepfor: 3d, schedule: "@daily"}
+scan: {scanners: [{name: s, url: "https://scanner.example.com", cafile: DIR/scanner.crt}]}
 cache: {size: 1500MB}`, ""},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -95,6 +99,9 @@ cache: {size: 1500MB}`, ""},
 				if !slices.Contains(got, want) {
 					t.Errorf("the joined node lacks %s", want)
 				}
+			}
+			if !maps.Equal(first.Shared(), joined.Shared()) {
+				t.Errorf("the nodes would report a difference:\n%v\n%v", first.Shared(), joined.Shared())
 			}
 		})
 	}
@@ -148,5 +155,33 @@ func TestJoiningNodeDoesNotInheritTheRegion(t *testing.T) {
 	first, joined, _ := shareAndLocalize(t, file, []string{"REGISTRY_CLUSTER_REGION=eu-1a"})
 	if first.Cluster.Region != "eu-1a" || joined.Cluster.Region != "" {
 		t.Errorf("the regions are %q and %q", first.Cluster.Region, joined.Cluster.Region)
+	}
+}
+
+func TestJoiningNodeKeepsThePathOfASharedFile(t *testing.T) {
+	mount := t.TempDir()
+	write := func(name, content string) {
+		if err := os.WriteFile(filepath.Join(mount, name), []byte(content), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for _, name := range []string{"secret", "users", "tls.crt", "tls.key"} {
+		write(name, "one")
+	}
+	file := sharedCluster + "storage: {s3: {bucket: layers, region: r}}\nauth: {htpasswd: {path: DIR/users}}\n" +
+		"http: {tls: {certificate: DIR/tls.crt, key: DIR/tls.key}}"
+	shared, err := mustParse(t, strings.ReplaceAll(file, "DIR", mount)).Share(Host{}, "a:7946")
+	if err != nil {
+		t.Fatal(err)
+	}
+	write("tls.key", "two")
+	body, files, err := shared.Localize("/etc/pontoon", "192.0.2.14", nil)
+	var copied []string
+	for _, f := range files {
+		copied = append(copied, f.Name)
+	}
+	slices.Sort(copied)
+	if err != nil || fmt.Sprint(copied) != "[secret tls.key]" || !strings.Contains(string(body), mount+"/users") {
+		t.Errorf("got the copies %v, %v, and\n%s", copied, err, body)
 	}
 }

@@ -68,6 +68,7 @@ func (l *Loaded) Examine(ctx context.Context, h Host, occasion Occasion) error {
 	v.checkConsole()
 	v.checkDistributionDefaults()
 	v.checkSecretSurvives()
+	v.checkFormerSecret()
 	if l.StartsAsStandby() {
 		l.keys.notices = append(l.keys.notices, l.StandbyNotices()...)
 	}

@@ -83,6 +83,10 @@ func (a *app) joinCluster(ctx context.Context, j *joinFlags) error {
 	if len(j.Omitted) > 0 {
 		verb.Say(a.err, "notice: the other node's own settings were not copied: %s", strings.Join(j.Omitted, ", "))
 	}
+	if len(j.Copied) > 0 {
+		verb.Say(a.err, "notice: the files of these settings are copies in %s, and do not follow changes on other hosts: %s",
+			j.Dir, strings.Join(j.Copied, ", "))
+	}
 	result := "Wrote " + node.Config + ". The node joins the cluster when it starts."
 	if !j.noStart {
 		verb.Say(a.err, "Wrote %s. Waiting until the node is ready.", node.Config)

@@ -109,9 +109,45 @@ func respondsToAnyPeer(all []memberResult, id string) bool {
 	})
 }
 
-// diagnoseSharedSettings reports settings that differ between nodes. It ignores settings that a node's release does not
-// report.
 func diagnoseSharedSettings(all []memberResult) (out findings) {
+	differences := compareSettings(all)
+	for _, setting := range slices.Sorted(maps.Keys(differences)) {
+		out = append(out, warning("config", "%s", differences[setting])...)
+	}
+	return out
+}
+
+// SettingDifferences returns a message for each setting that differs between the members that respond.
+func (n *Node) SettingDifferences(ctx context.Context, members []*adminv1.Member) map[string]string {
+	differences := compareSettings(n.collectSettings(ctx, members))
+	delete(differences, releaseSetting) // an upgrade may be paused on purpose
+	return differences
+}
+
+// collectSettings requests the shared settings of the members.
+func (n *Node) collectSettings(ctx context.Context, members []*adminv1.Member) []memberResult {
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+	defer cancel()
+	return parallelMap(members, func(m *adminv1.Member) memberResult {
+		result := memberResult{member: m}
+		switch {
+		case m.GetId() == n.Cluster.ID():
+			result.checkup = &checkupv1.CheckupResponse{Shared: n.sharedSettings(ctx)}
+		case m.GetReachable():
+			peer, err := n.dial(m.GetId())
+			result.err = err
+			if err == nil {
+				result.checkup, result.err = peer.Checkup(ctx, &checkupv1.CheckupRequest{SettingsOnly: true})
+			}
+		}
+		return result
+	})
+}
+
+const releaseSetting = "the release"
+
+// compareSettings returns a message for each setting that differs between nodes. It ignores settings that a node does not report.
+func compareSettings(all []memberResult) map[string]string {
 	nodes := map[string]map[string][]string{} // node names by setting, then by value
 	add := func(setting, value string, m *adminv1.Member) {
 		if nodes[setting] == nil {
@@ -121,13 +157,14 @@ func diagnoseSharedSettings(all []memberResult) (out findings) {
 	}
 	for _, result := range all {
 		if result.err == nil && result.member.GetRelease() != "" {
-			add("the release", result.member.GetRelease(), result.member)
+			add(releaseSetting, result.member.GetRelease(), result.member)
 		}
 		for setting, value := range result.checkup.GetShared() {
 			add(setting, value, result.member)
 		}
 	}
-	for _, setting := range slices.Sorted(maps.Keys(nodes)) {
+	differences := map[string]string{}
+	for setting := range nodes {
 		var values []string
 		for value, names := range nodes[setting] {
 			slices.Sort(names)
@@ -135,8 +172,8 @@ func diagnoseSharedSettings(all []memberResult) (out findings) {
 		}
 		slices.Sort(values)
 		if len(values) > 1 {
-			out = append(out, warning("config", "%s is %s: make it the same on all nodes", setting, strings.Join(values, ", "))...)
+			differences[setting] = setting + " is " + strings.Join(values, ", ") + ": make it the same on all nodes"
 		}
 	}
-	return out
+	return differences
 }

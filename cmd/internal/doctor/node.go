@@ -2,8 +2,6 @@ package doctor
 
 import (
 	"context"
-	"crypto/sha256"
-	"fmt"
 	"slices"
 	"strings"
 	"sync"
@@ -27,9 +25,9 @@ type Config struct {
 	// InUse is the configuration that the node runs with. Settings reads the configuration again.
 	InUse    *config.Config
 	Settings *config.Reread
-	// Status returns what `pontoon status` shows. Users returns the sorted user names of the htpasswd file.
-	Status func(context.Context) (*adminv1.GetStatusResponse, error)
-	Users  func() []string
+	// Status returns what `pontoon status` shows. Htpasswd describes the loaded htpasswd entries without revealing them.
+	Status   func(context.Context) (*adminv1.GetStatusResponse, error)
+	Htpasswd func() string
 	// NodeStatus is like Status, but does not collect the jobs of other nodes. It is optional.
 	NodeStatus func(context.Context) *adminv1.GetStatusResponse
 	// Remotes returns the warnings about remote registries. It is optional.
@@ -163,10 +161,14 @@ func (n *Node) checkConfig(ctx context.Context) findings {
 	}
 	var out findings
 	if needRestart := s.NeedRestart(current); len(needRestart) > 0 {
-		out = warning("config", "changed since the node started, and not applied yet: %s: restart the node, or undo the change",
-			strings.Join(needRestart, ", "))
+		out = warning("config", "%s", RestartAdvice(needRestart))
 	}
 	return slices.Concat(out, diagnoseConfig(ctx, current, s.Host))
+}
+
+// RestartAdvice describes settings whose changes need a restart.
+func RestartAdvice(settings []string) string {
+	return "changed since the node started, and not applied yet: " + strings.Join(settings, ", ") + ": restart the node, or undo the change"
 }
 
 // sharedSettings returns this node's values of the settings that should be the same on all nodes.
@@ -175,9 +177,7 @@ func (n *Node) sharedSettings(context.Context) map[string]string {
 	if first := n.Settings.First; first != nil {
 		out = first.Shared()
 	}
-	users := n.Users()
-	usersSum := sha256.Sum256([]byte(strings.Join(users, ":")))
-	out["the list of users in auth.htpasswd.path"] = fmt.Sprintf("%d names (sum %.4x)", len(users), usersSum)
+	out["the content of auth.htpasswd.path"] = n.Htpasswd()
 	if t := n.Cluster.Trust(); t != nil {
 		out["cluster.secretfile (see `pontoon cluster trust`)"] = strings.Join(t.SecretIDs(), " and ")
 	}

@@ -6,7 +6,6 @@ import (
 
 	"github.com/pontoon-registry/pontoon/cmd/config"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
-	checkupv1 "github.com/pontoon-registry/pontoon/proto/pontoon/checkup/v1"
 )
 
 // regionChecks returns a check for the store of each other region, because a node writes to all of them.
@@ -44,22 +43,13 @@ func diagnoseRegions(s *adminv1.GetStatusResponse) (out findings) {
 // NodesLackingRegions returns the names of the members whose settings lack one of the regions, or name another bucket for it than
 // this node's. It omits members that do not respond, because a region may be added during an outage.
 func (n *Node) NodesLackingRegions(ctx context.Context, members []*adminv1.Member, regions []string) []string {
-	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
-	defer cancel()
-	names := slices.Concat(parallelMap(members, func(m *adminv1.Member) []string {
-		if m.GetId() == n.Cluster.ID() || !m.GetReachable() {
-			return nil
+	var names []string
+	for _, result := range n.collectSettings(ctx, members) {
+		isOther := result.member.GetId() != n.Cluster.ID()
+		if isOther && result.checkup != nil && !n.InUse.AgreesOnRegions(result.checkup.GetShared(), regions) {
+			names = append(names, memberName(result.member))
 		}
-		peer, err := n.dial(m.GetId())
-		if err != nil {
-			return nil
-		}
-		res, err := peer.Checkup(ctx, &checkupv1.CheckupRequest{SettingsOnly: true})
-		if err != nil || n.InUse.AgreesOnRegions(res.GetShared(), regions) {
-			return nil
-		}
-		return []string{memberName(m)}
-	})...)
+	}
 	slices.Sort(names)
 	return names
 }

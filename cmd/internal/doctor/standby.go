@@ -13,7 +13,7 @@ import (
 type StandbyStatus struct {
 	standby.Status
 	Jobs jobList `json:"jobs"`
-	// Notices names the configured settings that have no effect on a standby.
+	// Notices names the configured settings that have no effect on a standby, or that differ from the primary site.
 	Notices []string `json:"notices"`
 }
 

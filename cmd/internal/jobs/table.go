@@ -31,6 +31,7 @@ const (
 	checkLDAP    = "check the LDAP server and the settings under auth.ldap"
 	checkMembers = "check that all nodes run and can reach each other; see `pontoon cluster members`"
 
+	checkSettings     = "correct the files, and restart the nodes one at a time; `pontoon config check` validates a file"
 	checkRegionStores = "check that this node can reach every region's store; see `pontoon region list`"
 )
 
@@ -43,6 +44,8 @@ var table = map[string]kind{
 	"pause":        {"Records the log position, and reports an outdated cluster", "see `pontoon cluster resume --help`", storage},
 	"reload": {"Reloads changed secrets and credentials",
 		"restore or correct the file; `pontoon config check` validates it", warns},
+	"settings":         {"Compares the settings in use with the node's files, and a standby's with the primary site", checkSettings, warns},
+	"shared-settings":  {"Compares the settings of the nodes", checkSettings, warns},
 	"expiry":           {"Deletes expired locks, uploads and events", readLog, 0},
 	"upgrade":          {"Finalizes upgrades", checkMembers, 0},
 	"upgrade-check":    {"Checks what finalizing an upgrade would revoke, deny or reassign", readLog, warns},

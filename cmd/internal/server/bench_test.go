@@ -89,7 +89,7 @@ cluster: {datadir: %s}
 	b.Cleanup(release)
 	ctx, stop := context.WithCancel(context.Background())
 	b.Cleanup(stop)
-	r, err := open(ctx, fitted, testProcess(), nil, log, nil)
+	r, err := open(ctx, fitted, testProcess(), log)
 	if err != nil {
 		b.Fatal(err)
 	}

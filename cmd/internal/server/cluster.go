@@ -10,6 +10,7 @@ import (
 // openNode opens the Raft node with its log and replicated state.
 func (r *registry) openNode(ctx context.Context) (err error) {
 	c := r.cfg.ForCluster(r.startupSecrets, r.metrics, r.log)
+	c.Settings.Security = r.securitySettings()
 	c.Release, c.Seams, c.Tokens = r.process.Release, r.faults.Seams(), r.signedTokens()
 	c.Jobs = &r.jobs
 	if r.process.Simulation != nil {

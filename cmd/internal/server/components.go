@@ -96,7 +96,7 @@ func (r *registry) components() []component {
 		{onMember, r.registerMemberMetrics, nil},
 		{onMember, r.openRegionStatus, nil},
 		{onMember, r.openDoctor, nil},
-		{onBoth, r.configureServer, nil},
+		{onBoth, r.configureServer, func() { r.addNodeJob(untilShutdown, "settings", r.watchOwnSettings) }},
 		{onMember, r.openMemberRoutes, nil},
 		{onStandby, r.openStandbyRoutes, nil},
 		{onBoth, r.openServer, func() { r.addNodeJob(untilShutdown, "certificates", r.watchCertificates) }},

@@ -7,11 +7,11 @@ import (
 	"github.com/pontoon-registry/pontoon/cmd/internal/doctor"
 )
 
-// openDoctor creates the node's side of `pontoon doctor`.
+// openDoctor creates the node's side of `pontoon doctor`, and registers the leader job that compares the nodes' settings.
 func (r *registry) openDoctor(context.Context) error {
 	c := doctor.Config{
 		Cluster: r.node, InUse: r.cfg, Settings: &r.settings, Status: r.Status,
-		Users: r.auth.HtpasswdUsers, RemoteNotices: r.remotes.LocalNotices,
+		Htpasswd: r.htpasswdDigest, RemoteNotices: r.remotes.LocalNotices,
 		LayerBucket: r.store.bucket, BackupBucket: r.backup.bucket, Now: r.faults.Now(), NodeStatus: r.nodeStatus,
 	}
 	if r.hasReplica() {
@@ -19,5 +19,6 @@ func (r *registry) openDoctor(context.Context) error {
 	}
 	c.RegionBucket = func(region string) *bucket.Bucket { return r.regionStores[region].bucket }
 	r.doctor = doctor.NewNode(c)
+	addLeaderJob(r.node, "shared-settings", func(ctx context.Context) error { return watchSettings(ctx, r.memberDifferences) })
 	return nil
 }

@@ -2,7 +2,9 @@ package server
 
 import (
 	"bytes"
+	"context"
 	"fmt"
+	"log/slog"
 	"os"
 	"sync"
 	"testing"
@@ -17,6 +19,15 @@ func testProcess(env ...string) Process {
 		Host: config.Host{Env: append([]string{"HOME=/home/ada"}, env...), EUID: 1000, Name: "laptop"},
 		Exit: func(code int) { panic(fmt.Sprintf("the process ends with %d", code)) },
 	}
+}
+
+// open builds a cluster member.
+func open(ctx context.Context, c *config.Config, p Process, log *slog.Logger) (*registry, error) {
+	r := newRegistry(c, p, nil, log)
+	if err := r.build(ctx, onMember); err != nil {
+		return nil, err
+	}
+	return r, nil
 }
 
 // parseConfig parses a valid configuration. An empty body stands for no configuration file.

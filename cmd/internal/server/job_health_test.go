@@ -40,6 +40,12 @@ scrub: {interval: 2m}
 // simulateNode runs test with a whole single node, in simulated time.
 func simulateNode(t *testing.T, test func(*testing.T, *registry), env ...string) {
 	t.Helper()
+	simulatePreparedNode(t, func(*registry) {}, test, env...)
+}
+
+// simulatePreparedNode is like simulateNode, and calls prepare before the node runs.
+func simulatePreparedNode(t *testing.T, prepare func(*registry), test func(*testing.T, *registry), env ...string) {
+	t.Helper()
 	if testing.Short() {
 		t.Skip("starts a node: make test has it")
 	}
@@ -52,10 +58,11 @@ func simulateNode(t *testing.T, test func(*testing.T, *registry), env ...string)
 		c := parseConfig(t, strings.ReplaceAll(jobsConfig, "DIR", dir), env...)
 		process := testProcess()
 		process.Simulation = memnet.New()
-		r, err := open(t.Context(), c.Config, process, nil, slog.New(slog.DiscardHandler), nil)
+		r, err := open(t.Context(), c.Config, process, slog.New(slog.DiscardHandler))
 		if err != nil {
 			t.Fatal(err)
 		}
+		prepare(r)
 		ready, stopped := make(chan struct{}), make(chan error)
 		r.onReady = func(string) { close(ready) }
 		go func() { stopped <- r.run(t.Context()) }()

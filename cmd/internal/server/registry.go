@@ -115,9 +115,10 @@ type registry struct {
 	handover      *handover // nil unless the node replaces a standby
 
 	// Reloading.
-	settings      config.Reread         // reads the configuration again
-	trustChecksum reread.Sum            // of trustFiles at startup
-	reloadErr     atomic.Pointer[error] // of the last reload of secrets and storage credentials
+	settings      config.Reread            // reads the configuration again
+	trustChecksum reread.Sum               // of trustFiles at startup
+	reloadErr     atomic.Pointer[error]    // of the last reload of secrets and storage credentials
+	needRestart   atomic.Pointer[[]string] // the changed settings that a reload cannot apply
 
 	// Shutdown.
 	draining  chan struct{} // closed when the shutdown begins

@@ -163,6 +163,7 @@ func (r *registry) reloadStore(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	r.needRestart.Store(new(s.NeedRestart(c)))
 	if needRestart := s.News(c); len(needRestart) > 0 {
 		r.log.Warn("the configuration has changes that require a restart: "+strings.Join(needRestart, ", "), "config", c.File)
 	}

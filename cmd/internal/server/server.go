@@ -98,11 +98,11 @@ func Serve(ctx context.Context, o Options) error {
 	var announce sync.Once // A standby may be ready before the node that replaces it.
 	onReady := func(url string) { announce.Do(func() { o.OnReady(url) }) }
 	runNode := func(h *handover) error {
-		r, err := open(ctx, fitted, p, f, log, h)
-		if err != nil {
+		r := newRegistry(fitted, p, f, log)
+		r.onReady, r.settings, r.handover = onReady, settings, h
+		if err := r.build(ctx, onMember); err != nil {
 			return err
 		}
-		r.onReady, r.settings = onReady, settings
 		return r.run(ctx)
 	}
 	if !fitted.StartsAsStandby() {

@@ -105,7 +105,7 @@ cluster: {datadir: %s/data}
 			log := slog.New(slog.NewTextHandler(blockingLog{"msg=" + line, released}, nil))
 			ctx, stop := context.WithCancel(t.Context())
 			defer stop()
-			r, err := open(ctx, c.Config, p, nil, log, nil)
+			r, err := open(ctx, c.Config, p, log)
 			if err != nil {
 				t.Fatal(err)
 			}

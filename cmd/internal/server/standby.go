@@ -106,6 +106,7 @@ func (r *registry) standbyConfig() standby.Config {
 		Location: r.store.location, StoreName: r.store.name, Prepare: r.checkReplicaMounted, SecretIDs: r.trust.SecretIDs(),
 		Layers: r.store.blobs, Objects: r.store.objects,
 		DataDir: r.cfg.Cluster.DataDir, Node: r.cfg.Cluster.NodeName, MaxAge: r.cfg.Standby.MaxAge, Log: r.log,
+		NoLogin: !r.cfg.Auth.Login(),
 	}
 }
 

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"io"
+	"maps"
 	"net/http"
 	"slices"
 	"time"
@@ -54,6 +55,7 @@ func (r *registry) standbyStatus(ctx context.Context) doctor.StandbyStatus {
 	if r.settings.First != nil {
 		s.Notices = append(s.Notices, r.settings.First.StandbyNotices()...)
 	}
+	s.Notices = append(s.Notices, slices.Sorted(maps.Values(r.primaryDifferences(ctx)))...)
 	problems := words.JobProblems(s.Jobs)
 	var listed []int
 	for _, n := range s.ProblemNotices() {

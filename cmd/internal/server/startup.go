@@ -13,17 +13,6 @@ import (
 	"github.com/pontoon-registry/pontoon/cmd/faults"
 )
 
-// open builds a cluster member. f injects faults in test builds and does nothing in a release. h is nil unless the member
-// replaces a standby.
-func open(ctx context.Context, c *config.Config, p Process, f *faults.Faults, log *slog.Logger, h *handover) (*registry, error) {
-	r := newRegistry(c, p, f, log)
-	r.handover = h
-	if err := r.build(ctx, onMember); err != nil {
-		return nil, err
-	}
-	return r, nil
-}
-
 // build creates and connects the components of a member or of a standby. On error, it closes everything that it has opened.
 func (r *registry) build(ctx context.Context, kind scope) error {
 	if err := createDataDir(r.cfg); err != nil {

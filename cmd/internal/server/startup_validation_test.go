@@ -108,7 +108,7 @@ func validationError(ctx context.Context, l *config.Loaded, on config.Occasion) 
 // start opens a node without validating its configuration, runs it until it is ready, and returns its error.
 func (g configDir) start(ctx context.Context, l *config.Loaded) error {
 	log := slog.New(slog.DiscardHandler)
-	r, err := open(ctx, l.Config, testProcess(), nil, log, nil)
+	r, err := open(ctx, l.Config, testProcess(), log)
 	if err != nil {
 		return err
 	}

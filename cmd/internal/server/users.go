@@ -3,6 +3,7 @@ package server
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -17,7 +18,7 @@ import (
 func (r *registry) openUserKeys(context.Context) error {
 	r.userKeys = userkeys.New(r.ledger, r.trust)
 	addLeaderJob(r.node, "local-users", r.userKeys.Lead)
-	return r.rememberSecrets(r.startupSecrets)
+	return r.rememberSecrets(slices.Concat(r.startupSecrets, r.cfg.FormerSecrets()))
 }
 
 func (r *registry) rememberSecrets(secrets []string) error {

@@ -40,6 +40,8 @@ type Join struct {
 	Host     config.Host
 	// Omitted is set by Run. It lists the other node's own settings, which were not copied.
 	Omitted []string
+	// Copied is set by Run. It lists the settings whose files were copied to Dir.
+	Copied []string
 }
 
 // Run fetches, validates and writes the configuration. It calls readToken unless an earlier run has written all files.
@@ -142,6 +144,7 @@ func (j *Join) install(ctx context.Context, shared *config.Bundle, localAddress 
 		if err := installFile(j.Dir, file{f.Name, f.Content, true}); err != nil {
 			return nil, err
 		}
+		j.Copied = append(j.Copied, f.Key)
 	}
 	occasion := config.Asked
 	if len(shared.Needed) > 0 { // the store cannot be tested without them

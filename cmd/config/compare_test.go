@@ -1,0 +1,46 @@
+package config
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"testing"
+)
+
+func TestNodesCompareAllSettingsThatAreNeitherLocalNorSecret(t *testing.T) {
+	const file = "version: 0.1\nauth: local\nproxy: {remoteurl: 'https://hub.test', username: u, password: one}\n"
+	base := mustParse(t, file)
+	for change, want := range map[string]string{
+		"ADMIN_ALLOW=10.0.0.0/8":        "nodes",
+		"CONSOLE_ENABLED=true":          "nodes",
+		"SCRUB_INTERVAL=100h":           "nodes",
+		"AUTH_LOCAL_REQUIRETOTP=admins": "nodes and standbys",
+		"PROJECTS_FORBIDPUBLIC=true":    "nodes and standbys",
+		"PROXY_PASSWORD=two":            "",
+		"LOG_LEVEL=debug":               "",
+		"CLUSTER_NODE=other":            "",
+		"CLUSTER_DATADIR=/other":        "",
+		"HTTP_ADDR=127.0.0.1:5005":      "",
+	} {
+		other, got := mustParse(t, file, EnvPrefix+change), ""
+		if !maps.Equal(base.Shared(), other.Shared()) {
+			got = "nodes"
+		}
+		if fmt.Sprint(base.Security()) != fmt.Sprint(other.Security()) {
+			got += " and standbys"
+		}
+		if got != want {
+			t.Errorf("%s is compared by %q, want %q", change, got, want)
+		}
+	}
+}
+
+func TestLocalAndSecurityKeysNameSettings(t *testing.T) {
+	keys := keysOf(&Config{}, Host{})
+	for _, path := range slices.Concat(localKeys, securityKeys) {
+		if !slices.ContainsFunc(keys, func(k key) bool { return strings.HasPrefix(k.path+".", path+".") }) {
+			t.Errorf("%s is not a setting or section", path)
+		}
+	}
+}

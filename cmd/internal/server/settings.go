@@ -1,0 +1,110 @@
+package server
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/pontoon-registry/pontoon/cluster/pace"
+	"github.com/pontoon-registry/pontoon/cmd/internal/doctor"
+	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/health"
+	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+const (
+	settingsInterval = time.Minute
+	// settingsGrace is how long settings may differ before that is a problem. It leaves time for a rolling restart.
+	settingsGrace = 10 * time.Minute
+)
+
+// watchSettings reports the differences that outlast settingsGrace as problems of the job, until ctx is done. find returns a
+// message for each difference, under a key that stays the same while the difference lasts.
+func watchSettings(ctx context.Context, find func(context.Context) map[string]string) error {
+	since := map[string]time.Time{}
+	for {
+		found := find(ctx)
+		maps.DeleteFunc(since, func(key string, _ time.Time) bool { return found[key] == "" })
+		var problems []error
+		for _, key := range slices.Sorted(maps.Keys(found)) {
+			since[key] = cmp.Or(since[key], time.Now())
+			if time.Since(since[key]) >= settingsGrace {
+				problems = append(problems, errors.New(found[key]))
+			}
+		}
+		delay := pace.Next(settingsInterval)
+		health.Done(ctx, errors.Join(problems...), time.Now().Add(delay))
+		if !pace.Sleep(ctx, delay) {
+			return nil
+		}
+	}
+}
+
+// memberDifferences compares the settings of the members with each other, and with those that a failover has kept.
+func (r *registry) memberDifferences(ctx context.Context) map[string]string {
+	var members []*adminv1.Member
+	for _, m := range r.node.Status(ctx).Members {
+		members = append(members, memberToProto(m))
+	}
+	found := r.doctor.SettingDifferences(ctx, members)
+	system, _ := r.node.System() // other checks report an unreadable state
+	if s := system.GetSettings(); s.GetInherited() {
+		found["failover"] = fmt.Sprintf("the former primary site was stricter than this configuration, and its rules stay in force: "+
+			"on all nodes, set auth.local.requiretotp to %s, projects.forbidpublic to %t and projects.forbidanonymouspush to %t",
+			s.GetRequireTotp(), s.GetForbidPublic(), s.GetForbidAnonymousPush())
+	}
+	return found
+}
+
+// watchOwnSettings is the job that compares the settings in use with the node's files and, on a standby, with the primary site.
+func (r *registry) watchOwnSettings(ctx context.Context) error {
+	return watchSettings(ctx, func(ctx context.Context) map[string]string {
+		found := r.primaryDifferences(ctx)
+		if changed := r.needRestart.Load(); changed != nil && len(*changed) > 0 {
+			found["restart"] = doctor.RestartAdvice(*changed)
+		}
+		return found
+	})
+}
+
+// primaryDifferences returns a message for each security setting in which a standby differs from its primary site.
+func (r *registry) primaryDifferences(ctx context.Context) map[string]string {
+	found := map[string]string{}
+	if r.isMember() {
+		return found
+	}
+	_ = r.standby.View(ctx, meta.Read{}, func(v *meta.View) error { // the job standby reports a state that cannot be served
+		primary := v.Access().SecuritySettings()
+		for _, own := range r.securitySettings() {
+			name := own.GetName()
+			if value, known := primary[name]; known && value != own.GetValue() {
+				found[name] = fmt.Sprintf("%s is %q on this standby node, and %q at the primary site: make it the same at both sites",
+					name, own.GetValue(), value)
+			}
+		}
+		return nil
+	})
+	return found
+}
+
+func (r *registry) securitySettings() []*metav1.NamedSetting {
+	if r.settings.First == nil {
+		return nil
+	}
+	return r.settings.First.Security()
+}
+
+// htpasswdDigest describes the loaded htpasswd entries. Guesses cannot be tested against it without the cluster secret.
+func (r *registry) htpasswdDigest() string {
+	lines := r.auth.HtpasswdEntries()
+	if len(lines) == 0 {
+		return "no users"
+	}
+	return fmt.Sprintf("%d users (digest %.8s)", len(lines), r.trust.Fingerprint("htpasswd entries", []byte(strings.Join(lines, "\n"))))
+}

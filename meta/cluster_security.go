@@ -1,0 +1,58 @@
+package meta
+
+import (
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+// totpLevels has the values of Settings.require_totp, from the most lenient to the strictest.
+var totpLevels = []string{"none", "admins", "all"}
+
+func stricterTOTP(a, b string) string {
+	if slices.Index(totpLevels, b) > slices.Index(totpLevels, a) {
+		return b
+	}
+	return a
+}
+
+// TOTPLevel returns the stricter of a node's own auth.local.requiretotp and the cluster's.
+func (a Access) TOTPLevel(own string) string {
+	return stricterTOTP(own, a.system.GetSettings().GetRequireTotp())
+}
+
+// SecuritySettings returns the security settings of the leader's configuration, by name. It is empty before version 12.
+func (a Access) SecuritySettings() map[string]string {
+	out := map[string]string{}
+	for _, s := range a.system.GetSettings().GetSecurity() {
+		out[s.GetName()] = s.GetValue()
+	}
+	return out
+}
+
+// RequiresLogin reports whether the leader's configuration is known to have a login method.
+func (a Access) RequiresLogin() bool {
+	return slices.ContainsFunc(a.system.GetSettings().GetSecurity(), func(s *metav1.NamedSetting) bool {
+		return s.GetName() == "auth" && s.GetValue() != "none"
+	})
+}
+
+// inheritsSafeguards reports whether the stored settings come from the former primary site of a failover.
+func (t cluster) inheritsSafeguards() bool {
+	system := t.tx.system
+	isFirstTerm := system.GetRestored().GetFailover() && system.GetLeader() == ""
+	return system.GetVersion() >= versionOfScaling && (isFirstTerm || system.GetSettings().GetInherited())
+}
+
+// inheritSafeguards makes s at least as strict as former. The inheritance ends once a leader's own settings are that strict.
+func inheritSafeguards(s, former *metav1.Settings) {
+	own := proto.CloneOf(s)
+	s.RequireTotp = stricterTOTP(s.GetRequireTotp(), former.GetRequireTotp())
+	s.ForbidPublic = s.GetForbidPublic() || former.GetForbidPublic()
+	if !s.GetForbidPublic() { // which includes pushes
+		s.ForbidAnonymousPush = s.GetForbidAnonymousPush() || former.GetForbidAnonymousPush()
+	}
+	s.Inherited = !proto.Equal(s, own)
+}
