@@ -81,6 +81,7 @@ func TestDeadLetteredEventsAreRetriedSinglyOrTogether(t *testing.T) {
 
 func TestEveryWebhookOptionHasAFormField(t *testing.T) {
 	d := newActionFixture(t)
+	d.logIn("root") // the HTTP proxy needs a registry-wide admin
 	seedWebhook(d, "shop", "responded with 400")
 	const url = "/ui/projects/shop/webhooks/edit?name=shop/seed"
 	for _, o := range option.Webhook(&adminv1.WebhookOptions{}) {
