@@ -14,6 +14,9 @@ import (
 // expired token and a wider scope in a row.
 const maxAttempts = 5
 
+// harborService is the service in the challenges of every Harbor.
+const harborService = "harbor-registry"
+
 // staleTokenPattern matches the message of a 403 that is about the token itself, not about its permissions.
 var staleTokenPattern = regexp.MustCompile(`(?i)(invalid|expired|revoked) token|token (is |has |was |has been )?(invalid|expired|revoked)`)
 
@@ -27,7 +30,7 @@ type negotiation struct {
 	// adopted is true if the scheme and the token server come from a response to this request.
 	adopted bool
 	// Each of these steps is taken at most once.
-	rediscovered, replacedToken, renewedLogin bool
+	rediscovered, replacedToken, renewedLogin, triedBasic bool
 }
 
 // do sends an authenticated request and returns a 2xx response, whose Body the caller must close, or an error. It starts
@@ -65,7 +68,8 @@ func (n *negotiation) run(ctx context.Context) (resp *response, err error) {
 func (n *negotiation) attempt(ctx context.Context) (_ *response, again bool, err error) {
 	creds, err := n.authenticate(ctx, n.chal, n.refused)
 	if err != nil {
-		return n.afterLoginError(ctx, err)
+		resp, again, err := n.afterLoginError(ctx, err)
+		return resp, again || (err != nil && n.fallBackToBasic(ctx)), err
 	}
 	resp, err := n.send(ctx, n.r, creds)
 	if err != nil || resp.StatusCode/100 == 2 {
@@ -216,6 +220,22 @@ func (n *negotiation) afterLoginError(ctx context.Context, loginErr error) (_ *r
 		return nil, true, loginErr
 	}
 	return nil, false, loginErr
+}
+
+// fallBackToBasic switches to Basic after a failed login at a Harbor's token server on another origin, and reports whether it did.
+// Before 2.14, Harbor names its external URL as the token server, even if that name now belongs to another registry. Other
+// registries may ignore a password, and respond as to an anonymous client.
+func (n *negotiation) fallBackToBasic(ctx context.Context) bool {
+	if ctx.Err() != nil || n.triedBasic || n.chal.scheme != bearer || n.chal.service != harborService {
+		return false
+	}
+	realm, err := n.root.Parse(n.chal.realm)
+	if err != nil || sameOrigin(realm, n.root) || n.isAnonymous(ctx) {
+		return false
+	}
+	n.triedBasic = true
+	n.adopt(challenge{scheme: basic}, true)
+	return true
 }
 
 // answerRedirectTarget handles an error from another origin. If that is a registry with a challenge of its own, as behind
