@@ -199,7 +199,7 @@ func (r *Remotes) newClient(row *metav1.Remote, account remote.Shared, source *e
 	if err != nil {
 		return nil, &remote.Error{Kind: remote.ErrDenied, Message: err.Error()}
 	}
-	login := remote.Password(row.GetUser(), password)
+	login := remote.Password(unpackLogin(row.GetUser(), password))
 	if c.ecr != nil {
 		login = c.ecr.Login
 	}
