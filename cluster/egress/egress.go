@@ -29,8 +29,8 @@ import (
 
 // ErrForbidden means that all addresses of a host are blocked. It names none of them, because that would reveal what the
 // name resolves to.
-var ErrForbidden = errors.New("the address is blocked because it is loopback, link-local, the cluster's own or in egress.deny: " +
-	"an operator can allow it with egress.allow")
+var ErrForbidden = errors.New("the address is blocked because it is loopback, link-local, the cluster's own " +
+	"(including the addresses of http.host) or in egress.deny: an operator can allow it with egress.allow")
 
 const (
 	// At most maxTries addresses of a host are tried. Each attempt but the last is limited to tryTimeout, which also
