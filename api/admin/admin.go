@@ -20,6 +20,7 @@ import (
 	"github.com/pontoon-registry/pontoon/meta/field"
 	"github.com/pontoon-registry/pontoon/meta/policy"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
+	"github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1/adminv1connect"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
@@ -109,6 +110,8 @@ type Config struct {
 	LocalUsers LocalUsers
 	// Elsewhere describes the external identity providers. Nil means that there are none.
 	Elsewhere Elsewhere
+	// Providers looks up users and groups at those providers. If nil, ProviderService is unimplemented.
+	Providers adminv1connect.ProviderServiceHandler
 	// NoRules, if set, explains why this node cannot issue registry tokens and what to configure. New access rules are
 	// rejected with this error.
 	NoRules error

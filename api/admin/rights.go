@@ -46,6 +46,8 @@ func newServices(c Config) []service {
 		serve(adminv1connect.NewOldStoreServiceHandler)(newOldStoreService(c)),
 		serve(adminv1connect.NewPackageServiceHandler)(newPackageService(c)),
 		serve(adminv1connect.NewPermissionServiceHandler)(permissionService{newAccessService(c)}),
+		serve(adminv1connect.NewProviderServiceHandler)(
+			cmp.Or[adminv1connect.ProviderServiceHandler](c.Providers, adminv1connect.UnimplementedProviderServiceHandler{})),
 		serve(adminv1connect.NewPinServiceHandler)(pinService{c.Ledger}),
 		serve(adminv1connect.NewMinAgeServiceHandler)(minAgeService{c.Ledger}),
 		serve(adminv1connect.NewProjectServiceHandler)(newProjectService(c)),
@@ -221,6 +223,8 @@ var methods = map[string]method{
 	adminv1connect.DenialServiceListDenialsProcedure: onOwn(),
 
 	adminv1connect.PermissionServiceListPermissionsProcedure: onCluster(policy.Review),
+	adminv1connect.ProviderServiceResolveUserProcedure:       onCluster(policy.Review),
+	adminv1connect.ProviderServiceResolveGroupProcedure:      onCluster(policy.Review),
 
 	adminv1connect.BrowseServiceListProjectsProcedure:  onOwn(),
 	adminv1connect.BrowseServiceDescribeImageProcedure: onNamed(policy.Pull),

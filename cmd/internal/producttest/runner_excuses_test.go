@@ -8,6 +8,7 @@ var excusedMethods = []methodExcuse{
 	{"MemberService", "FinalizeUpgrade", "needs a cluster of an earlier release"},
 	{"AgentService", "ListAgents Preheat", "needs hosts with agents"},
 	{"CertificateService", "RenewCertificate", "needs an ACME server"},
+	{"ProviderService", "ResolveUser ResolveGroup", "needs an identity provider"},
 	{"DoctorService", "Examine", "examines the real host and its network"},
 	{"AdoptService", "Adopt", "needs the store of a previous registry"},
 	{"OldStoreService", "ListOldStores DecideOldStore", "needs the store of a previous registry"},

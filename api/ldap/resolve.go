@@ -1,0 +1,99 @@
+package ldap
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	goldap "github.com/go-ldap/ldap/v3"
+
+	"github.com/pontoon-registry/pontoon/api/auth"
+)
+
+// loginAttributes are the attributes that ResolveUser searches. Others are rejected, because a search reveals whether a value is right.
+var loginAttributes = []string{"uid", "cn", "mail", "sAMAccountName", "userPrincipalName"}
+
+// ResolveUser finds the user whose attribute has a value. It also returns the DNs in the user's attribute membership, if they are
+// in the users' domain. The Person is empty if no such user can log in, or if there are several.
+func (d *Directory) ResolveUser(ctx context.Context, attribute, value, membership string) (_ auth.Person, memberOf []string, _ error) {
+	users := d.cfg.Users
+	attribute, membership = cmp.Or(attribute, users.Attribute), cmp.Or(membership, "memberOf")
+	isAttribute := func(name string) bool { return strings.EqualFold(name, attribute) }
+	if !isAttribute(users.Attribute) && !slices.ContainsFunc(loginAttributes, isAttribute) {
+		return auth.Person{}, nil, fmt.Errorf("cannot search users by the attribute %.80q: set auth.ldap.users.attribute to it", attribute)
+	}
+	p, err := d.query(ctx, func(c *conn) (auth.Person, error) {
+		found, err := c.searchLimited(users.request(equalityFilter(attribute, value), 2, membership))
+		if err != nil {
+			return auth.Person{}, err
+		}
+		if len(found) != 1 {
+			return auth.Person{}, c.checkHealth()
+		}
+		memberOf = found[0].GetEqualFoldAttributeValues(membership)
+		name, err := users.name(found[0])
+		if err != nil {
+			return auth.Person{}, err
+		}
+		entry, err := c.user(name)
+		if err != nil {
+			return auth.Person{}, err
+		}
+		return c.person(entry)
+	})
+	if errors.Is(err, auth.ErrUnavailable) {
+		return auth.Person{}, nil, err
+	}
+	domain := parseDNOrEmpty(domainOf(users.Base))
+	return p, slices.DeleteFunc(memberOf, func(dn string) bool { return !domain.AncestorOfFold(parseDNOrEmpty(dn)) }), nil
+}
+
+// ResolveGroup returns the name that logins give to the group with a DN, and the DNs of the other groups with that name. The name is
+// empty if Config.Groups does not select the entry.
+func (d *Directory) ResolveGroup(ctx context.Context, dn string) (name string, others []string, err error) {
+	groups := d.cfg.Groups
+	base, wanted := parseDNOrEmpty(groups.Base), parseDNOrEmpty(dn)
+	inBase := base.AncestorOfFold(wanted) || base.EqualFold(wanted)
+	if groups.Base == "" || !inBase {
+		return "", nil, nil
+	}
+	_, err = d.query(ctx, func(c *conn) (_ auth.Person, err error) {
+		name, others, err = c.resolveGroup(dn)
+		return auth.Person{}, err
+	})
+	return name, others, err
+}
+
+func (c *conn) resolveGroup(dn string) (name string, others []string, _ error) {
+	groups := c.cfg.Groups
+	request := groups.request("", 1)
+	request.BaseDN, request.Scope = dn, goldap.ScopeBaseObject
+	found, err := c.searchLimited(request)
+	if err != nil && !goldap.IsErrorAnyOf(err, goldap.LDAPResultNoSuchObject, goldap.LDAPResultInvalidDNSyntax) {
+		return "", nil, err
+	}
+	if len(found) == 0 {
+		return "", nil, c.checkHealth()
+	}
+	name, err = groups.name(found[0])
+	if err != nil {
+		return "", nil, err
+	}
+	similar, err := c.groupsWith(groups.Entries, equalityFilter(groups.Attribute, name))
+	if err != nil {
+		return "", nil, err
+	}
+	for _, entry := range similar {
+		otherName, err := groups.name(entry)
+		if err != nil {
+			return "", nil, err
+		}
+		if otherName == name && entry.DN != found[0].DN { // the search ignores case, and access rules do not
+			others = append(others, entry.DN)
+		}
+	}
+	return groups.Prefix + name, others, nil
+}

@@ -1,0 +1,3 @@
+deniedCalls:
+  - {method: ResolveUser}
+  - {method: ResolveGroup}
