@@ -74,7 +74,7 @@ var allowedImports = map[string][]string{
 	"cmd/internal/accessfile":    {"cmd/config", "cmd/yamlfile", "meta", "meta/policy", "proto/*"},
 	"cmd/verb":                   {"meta/units"},
 	"cmd/internal/importer":      {"api/redact", "cmd/layout", "cmd/remote", "cmd/verb", "cluster/transfer", "blobs/remote", "meta", "meta/policy", "meta/units", "proto/*", "blobs/ecr"},
-	"cmd/internal/harbor":        {"blobs/remote", "cluster/transfer", "cmd/remote", "meta/policy"},
+	"cmd/internal/harbor":        {"blobs/remote", "cluster/transfer", "cmd/remote", "meta/policy", "proto/*"},
 	"cmd/internal/harborcompare": {"cmd/internal/harbor", "cmd/verb", "meta/policy", "proto/*"},
 	"cmd/internal/harbordump":    {"cmd/internal/harbor", "cmd/verb", "cmd/yamlfile", "proto/*"},
 	"cmd/internal/doublestar":    {"meta/policy"},
@@ -169,6 +169,7 @@ var allowedTestImports = map[string][]string{
 	"cmd/internal/harbor":        {"cmd/internal/harbortest"},
 	"cmd/internal/harborcompare": {"blobs/remote", "cmd/internal/harbortest"},
 	"cmd/internal/harborconvert": {"cmd/internal/harbortest"},
+	"cmd/internal/cli":           {"chaos/slapd"},
 
 	"meta/internal/replay":     {"meta/kv"},
 	"cmd/internal/producttest": {"cmd/*", "cluster/signtest", "proto/*"},

@@ -23,7 +23,8 @@ func newImportHarbor(a *app) *cobra.Command {
 	cmd := group("harbor HARBOR", "Import projects, accounts and settings from Harbor",
 		newImportHarborCredentials(a), newImportHarborWebhookSecrets(a), newImportHarborCompare(a), newImportHarborLogins(a))
 	cmd.Long = "Read the API of Harbor 2, and write files for `pontoon apply`. This changes neither registry. HARBOR is HOST[:PORT], or\n" +
-		"http://HOST[:PORT] without TLS. First run `docker login` there as a system admin.\n\n" +
+		"http://HOST[:PORT] without TLS. First run `docker login` there as a system admin. If Harbor uses LDAP or OIDC, a node\n" +
+		"with the same provider looks up the users and groups.\n\n" +
 		"  DIR/access      projects, members, groups and robots\n" +
 		"  DIR/settings    quotas, immutable tags, inactive retention, vulnerability policies, exemptions, descriptions, webhooks,\n" +
 		"                  remotes, caches and replication rules. Apply these after the last import of the images\n" +
@@ -57,7 +58,7 @@ func newImportHarbor(a *app) *cobra.Command {
 func (a *app) convertHarbor(cmd *cobra.Command, client *harbor.Client, dir, caFile string) error {
 	line := a.startProgress()
 	line.show("reading accounts and registry-wide settings")
-	result, err := harborconvert.Convert(cmd.Context(), client, time.Now(), func(done, total int) {
+	result, err := harborconvert.Convert(cmd.Context(), client, a.newResolver(cmd.Context()), time.Now(), func(done, total int) {
 		line.count("projects", int64(done), int64(total), formatDecimal)
 	})
 	line.end()
@@ -100,7 +101,7 @@ func (f *harborFlags) addTo(cmd *cobra.Command) {
 	flags := cmd.Flags()
 	flags.StringVar(&f.config.CAFile, "source-ca", "", "`FILE` with Harbor's CA certificate (default: the system CAs and docker's certs.d)")
 	flags.StringVar(&f.config.OIDCSuffix, "oidc-suffix", "",
-		"name OIDC users NAME@`ISSUER`, as Pontoon does if usernameclaim is not email (default: by email address)")
+		"name OIDC users NAME@`ISSUER` until their first login (default: by email address)")
 	flags.IntVar(&f.config.Parallel, "parallel", 8, "the number of parallel requests to Harbor")
 	flags.Var(newDurationFlag(&f.config.RetryTimeout, time.Minute), "retry-timeout", "how long to retry when Harbor is unavailable")
 }

@@ -4,10 +4,11 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 
+	"connectrpc.com/connect"
 	"github.com/spf13/cobra"
-	"golang.org/x/sync/semaphore"
 
 	"github.com/pontoon-registry/pontoon/cmd/internal/harborcompare"
 	"github.com/pontoon-registry/pontoon/cmd/verb"
@@ -26,19 +27,22 @@ func newImportHarborCompare(a *app) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "compare URL", Short: "Compare the images and permissions of Harbor and Pontoon",
 		Long: `Compare every tag and manifest, which accounts can log in, and what each user, group and robot may pull and push.
+A node also logs in to the remote of each registry endpoint.
 "missing" means only in Harbor, and "extra" means only in Pontoon. Access that only Harbor grants is listed first: before
 going back to Harbor, revoke it there.
 
 The command changes nothing. It needs "docker login" as a system admin of Harbor, and Pontoon's registry-wide auditor role.
-Exit codes: 0 no differences; 1 differences; any other code means that the registries could not be compared.`,
+Only an admin can check the remotes.
+Exit codes: 0 equal; 1 differences, or items that could not be verified; any other code means that the comparison failed.`,
 		Example: "  pontoon import harbor compare https://harbor.example.com --exclude-account user:root\n" +
 			"  pontoon import harbor compare https://harbor.example.com --only access -o json",
 		Args: exactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			config.SkipAccess, config.SkipImages = only == "images", only == "access"
-			if only != "" && !config.SkipAccess && !config.SkipImages {
-				return usageErrorf(cmd, "--only: got %q, expected images or access", only)
+			if !slices.Contains([]string{"", "images", "access", "remotes"}, only) {
+				return usageErrorf(cmd, "--only: got %q, expected images, access or remotes", only)
 			}
+			skips := func(part string) bool { return only != "" && only != part }
+			config.SkipAccess, config.SkipRemotes, config.SkipImages = skips("access"), skips("remotes"), skips("images")
 			differences, err := a.compareWithHarbor(cmd, &source, args[0], config)
 			switch {
 			case exitCode(err) == exitFailure:
@@ -51,13 +55,14 @@ Exit codes: 0 no differences; 1 differences; any other code means that the regis
 	}
 	source.addTo(cmd)
 	flags := cmd.Flags()
-	flags.StringVar(&only, "only", "", "compare only one `PART`: images or access")
+	flags.StringVar(&only, "only", "", "compare only one `PART`: images, access or remotes")
 	flags.StringArrayVar(&config.ExcludeAccounts, "exclude-account", nil, "skip an `ACCOUNT`, such as user:root (repeatable)")
 	flags.StringArrayVar(&config.ExcludeProjects, "exclude-project", nil, "skip a `PROJECT` and its robots (repeatable)")
+	flags.StringArrayVar(&config.ExcludeRemotes, "exclude-remote", nil, "skip the registry endpoint `NAME` (repeatable)")
 	return cmd
 }
 
-// compareWithHarbor prints the report and returns the number of differences.
+// compareWithHarbor prints the report and returns the number of differences and unverified items.
 func (a *app) compareWithHarbor(cmd *cobra.Command, source *harborFlags, address string, config harborcompare.Config) (int, error) {
 	// This checks the caller's role, without which the list of repositories would be incomplete. It also sets up the connection
 	// before parallel calls share it.
@@ -71,17 +76,18 @@ func (a *app) compareWithHarbor(cmd *cobra.Command, source *harborFlags, address
 	}
 	defer config.Harbor.Close()
 	line := a.startProgress()
-	config.Pontoon = comparedRegistry{a, semaphore.NewWeighted(maxComparisonCalls)}
+	config.Pontoon = comparedRegistry{a.newResolver(cmd.Context())}
 	config.Progress = func(label string, done, total int64) { line.count(label, done, total, formatDecimal) }
 	report, err := harborcompare.Run(cmd.Context(), config)
 	line.end()
 	if err != nil {
 		return 0, err
 	}
+	open := report.Total + len(report.Unverified)
 	if a.wantsJSON() {
-		return report.Total, a.showJSON(report)
+		return open, a.showJSON(report)
 	}
-	return report.Total, a.showText(func(w io.Writer) { a.writeHarborComparison(w, report, config) })
+	return open, a.showText(func(w io.Writer) { a.writeHarborComparison(w, report, config) })
 }
 
 func (a *app) writeHarborComparison(w io.Writer, r *harborcompare.Report, config harborcompare.Config) {
@@ -92,7 +98,7 @@ func (a *app) writeHarborComparison(w io.Writer, r *harborcompare.Report, config
 		return orDash(text)
 	}
 	var rows [][]string
-	for _, d := range r.Differences {
+	for _, d := range slices.Concat(r.Differences, r.Unverified) {
 		name := d.Name
 		if _, plain, _ := strings.Cut(name, ":"); d.HarborName != "" && d.HarborName != plain {
 			name += " (" + d.HarborName + ")"
@@ -102,8 +108,8 @@ func (a *app) writeHarborComparison(w io.Writer, r *harborcompare.Report, config
 	if len(rows) > 0 {
 		a.writeTable(w, "DIFFERENCE\tNAME\tHARBOR\tPONTOON", rows)
 	}
-	if r.Total > len(rows) {
-		verb.Say(w, "and %d more", r.Total-len(rows))
+	if r.Total > len(r.Differences) {
+		verb.Say(w, "and %d more", r.Total-len(r.Differences))
 	}
 	if len(r.NewSecrets) > 0 {
 		verb.Say(w, "note: these accounts have secrets or tokens that work only in Pontoon: %s", verb.Cell(r.NewSecrets...))
@@ -115,20 +121,32 @@ func (a *app) writeHarborComparison(w io.Writer, r *harborcompare.Report, config
 	if !config.SkipAccess {
 		compared = append(compared, verb.Count(r.Accounts, "account"))
 	}
+	if !config.SkipRemotes {
+		compared = append(compared, verb.Count(r.Remotes, "remote"))
+	}
 	if !config.SkipImages {
 		compared = append(compared, verb.Count(r.Tags, "tag"), verb.Count(r.Manifests, "manifest"))
 	}
-	verb.Say(w, "compared %s: %s", verb.Cell(compared...), verb.Count(r.Total, "difference"))
+	verb.Say(w, "compared %s: %s, %d not verified", strings.Join(compared, ", "), verb.Count(r.Total, "difference"), len(r.Unverified))
 }
 
 // comparedRegistry implements harborcompare.Pontoon with the admin API.
-type comparedRegistry struct {
-	a     *app
-	calls *semaphore.Weighted
-}
+type comparedRegistry struct{ nodeResolver }
 
-// maxComparisonCalls leaves most connections of the admin socket to other commands.
-const maxComparisonCalls = 4
+func (r comparedRegistry) CheckRemote(ctx context.Context, name string) (string, error) {
+	if err := r.calls.Acquire(ctx, 1); err != nil {
+		return "", err
+	}
+	defer r.calls.Release(1)
+	res, err := call(ctx, r.a, remoteService, remoteClient.CheckRemote, &adminv1.CheckRemoteRequest{Name: name})
+	switch connect.CodeOf(err) {
+	case connect.CodeNotFound:
+		return "", harborcompare.ErrNoRemote
+	case connect.CodePermissionDenied:
+		return "", harborcompare.ErrDenied
+	}
+	return res.GetProblem(), err
+}
 
 func (r comparedRegistry) Accounts(ctx context.Context) (out harborcompare.Accounts, err error) {
 	out.Permissions, err = callPages(ctx, r.a, permissionService, permissionClient.ListPermissions,

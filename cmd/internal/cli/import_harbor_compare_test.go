@@ -72,11 +72,11 @@ func (r *cutOverRig) dump(name string) string {
 func (r *cutOverRig) wantNew(flags string, patterns ...string) (report harborcompare.Report) {
 	r.Helper()
 	out, err := r.pipe("", "import harbor compare HARBOR -o json "+flags)
-	if json.Unmarshal([]byte(out), &report) != nil || exitCode(err) != min(report.Total, 1) {
+	if json.Unmarshal([]byte(out), &report) != nil || exitCode(err) != min(report.Total+len(report.Unverified), 1) {
 		r.Fatalf("got %v: %s", err, out)
 	}
 	var all, added []string
-	for _, d := range report.Differences {
+	for _, d := range slices.Concat(report.Differences, report.Unverified) {
 		line := fmt.Sprintf("%s %s: %s / %s", d.Kind, d.Name, orDash(d.Harbor), orDash(d.Pontoon))
 		all = append(all, line)
 		if !slices.Contains(r.known, line) {
@@ -135,20 +135,20 @@ func TestHarborComparisonFindsPlantedAccessDifferences(t *testing.T) {
 	r.expect("", "import harbor compare HARBOR --retry-timeout 0 "+flags, exitUnavailable, "^read Harbor's accounts")
 }
 
-func TestHarborComparisonOfLDAPGroupsAndSecondFactors(t *testing.T) {
+func TestHarborComparisonWithoutDirectoryAndWithSecondFactors(t *testing.T) {
 	r := newCutOverRig(t, "ldap")
 	r.applyAccess()
 	r.expect(r.dump("ldap"), "import harbor credentials -", exitOK, "\n2 imported")
-	r.wantNew("--only access", "login-missing ldap_auth: identity provider / not configured")
-	r.do("project member add team group:developers --role viewer")
-	r.wantNew("--only access", "permission-missing group:developers: push team/** / -")
+	const lastLine = `(?s)login-missing +ldap_auth.*permission-missing +group:cn=developers.*` +
+		`unverified +user:lena .*auth.ldap is not configured.*differences, 6 not verified\n$`
+	r.expect("", "import harbor compare HARBOR --only access", exitFailure, lastLine)
 
 	// Registry clients cannot use a password that needs a second factor.
 	config, err := os.ReadFile(r.node.config)
 	must(t, err)
 	must(t, r.node.shutDown(t))
 	r.node = startNode(t, r.dir, strings.Replace(string(config), "requiretotp: none", "requiretotp: all", 1))
-	r.wantNew("--only access", "login-revoked user:admin: can log in / needs a second factor")
+	r.expect("", "import harbor compare HARBOR --only access", exitFailure, "login-revoked +user:admin +can log in +needs a second factor")
 }
 
 func TestHarborComparisonFindsPlantedImageDifferences(t *testing.T) {
@@ -158,7 +158,7 @@ func TestHarborComparisonFindsPlantedImageDifferences(t *testing.T) {
 	const repositories = "/projects/team/repositories?sort=repository_id&" + harborFirstPage
 	r.harbor.Set("/projects?"+harborFirstPage, `[{"project_id":2,"name":"team"}]`)
 	r.harbor.Set(repositories, `[{"id":1,"name":"team/app"},{"id":2,"name":"team/multi"}]`)
-	r.expect("", "import harbor compare HARBOR --only images", exitOK, "^compared 17 tags, 16 manifests: 0 differences")
+	r.expect("", "import harbor compare HARBOR --only images", exitOK, "^compared 17 tags, 16 manifests: 0 differences, 0 not verified")
 
 	const policies = `vulnerability_policies:
   - {name: closed, repositories: team/**, tags: v1, severity: high, pushes: allow, pulls: deny, unscanned: deny}
@@ -191,6 +191,8 @@ func TestHarborComparisonOfManyRobots(t *testing.T) {
 	count, err := strconv.Atoi(cmp.Or(os.Getenv("HARBOR_PROJECTS"), "201"))
 	must(t, err)
 	r := newCutOverRig(t, "ldap")
+	r.harbor.Edit("/configurations", "ldap_auth", "db_auth")
+	r.harbor.Set("/users?"+harborFirstPage, "[]")
 	var projects, rows, projectSpecs, robotSpecs []string
 	for id := 100; id < 100+count; id++ {
 		var robots []string
@@ -215,7 +217,7 @@ func TestHarborComparisonOfManyRobots(t *testing.T) {
 	begin := time.Now()
 	r.expect(dump, "import harbor credentials -", exitOK, fmt.Sprint(5*count, " imported"))
 	imported := time.Now()
-	r.wantNew("--only access --exclude-account ldap_auth --exclude-account admin --exclude-account group:registry-admins",
+	r.wantNew("--only access --exclude-account admin",
 		"login-missing robot:p100/r500: can log in / no imported credential")
 	t.Logf("%d robots: import %v, comparison %v", 5*count, imported.Sub(begin), time.Since(imported))
 }

@@ -30,7 +30,7 @@ var credentialService = newService(adminv1connect.NewCredentialServiceClient)
 type credentialImport struct {
 	*app
 	keyFile, robotPrefix, oidcSuffix, source string
-	lifetime                                 time.Duration
+	lifetime, maxIdle                        time.Duration
 	dryRun, allowOlder                       bool
 }
 
@@ -53,6 +53,8 @@ dump changes nothing. If some credentials cannot be imported, the command import
 				return usageErrorf(cmd, "only one of DUMP and --key-file can be standard input")
 			case c.lifetime <= 0:
 				return usageErrorf(cmd, "--cli-secret-lifetime: expected a positive duration")
+			case c.maxIdle <= 0:
+				return usageErrorf(cmd, "--cli-secret-max-idle: expected a positive duration")
 			case a.registry.Registry != "":
 				return usageErrorf(cmd, "needs the admin socket: run it on a node, without --registry and PONTOON_REGISTRY")
 			}
@@ -64,6 +66,8 @@ dump changes nothing. If some credentials cannot be imported, the command import
 	flags.StringVar(&c.robotPrefix, "robot-prefix", "", "the `PREFIX` of robots' login names (default: the dump's setting, or robot$)")
 	flags.StringVar(&c.oidcSuffix, "oidc-suffix", "", "name OIDC users NAME@`ISSUER`, as in the access files (default: by email address)")
 	flags.Var(newDurationFlag(&c.lifetime, 90*24*time.Hour), "cli-secret-lifetime", "how long newly imported CLI secrets stay valid")
+	flags.Var(newDurationFlag(&c.maxIdle, 30*24*time.Hour), "cli-secret-max-idle",
+		"import a CLI secret as expired if its user has not used Harbor for this long")
 	flags.StringVar(&c.source, "source", "harbor", "a `NAME` for this Harbor, if you import several")
 	flags.BoolVar(&c.allowOlder, "allow-older", false, "accept a dump that is older than an imported one")
 	flags.BoolVar(&c.dryRun, "dry-run", false, "show what would be imported without changing anything")
@@ -95,6 +99,14 @@ func (c *credentialImport) run(ctx context.Context, path string) error {
 		})
 	}
 	res.Outcomes = append(res.Outcomes, found.Skipped...)
+	if len(found.Idle) > 0 {
+		res.Warnings = append(res.Warnings, "these users may have left, so their CLI secrets are imported as expired "+
+			"(see --cli-secret-max-idle): "+verb.Cell(found.Idle...))
+	}
+	if len(found.WithoutGroups) > 0 {
+		res.Warnings = append(res.Warnings, "the stored ID tokens of these users list no groups, so their CLI secrets lack "+
+			"the roles of groups until they sign in to Pontoon: "+verb.Cell(found.WithoutGroups...))
+	}
 	remoteErr := c.importRemotes(ctx, found.Remotes, res)
 	line.end()
 	return cmp.Or(remoteErr, c.report(res, req.GetRobotPrefix()))
@@ -134,7 +146,7 @@ func (c *credentialImport) read(ctx context.Context, path string, line *progress
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", name, err)
 	}
-	found, err := dump.Credentials(key, c.oidcSuffix)
+	found, err := dump.Credentials(key, c.oidcSuffix, time.Now().Add(-c.maxIdle))
 	if err != nil {
 		return nil, fmt.Errorf("--key-file: %w", err)
 	}

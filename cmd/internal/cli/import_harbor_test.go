@@ -38,13 +38,18 @@ func newHarborImport(t testing.TB) *harborImport { return newHarborImportOf(t, "
 func newHarborImportOf(t testing.TB, recording string) *harborImport {
 	h := &harborImport{t: t, harbor: harbortest.Start(t, recording), dir: socketDir(t)}
 	h.harbor.DockerLogin()
-	h.node = startNode(t, h.dir, fmt.Sprintf(`version: 0.1
+	h.start("")
+	return h
+}
+
+// start starts the node. providers are further keys of its auth section.
+func (h *harborImport) start(providers string) {
+	h.node = startNode(h.t, h.dir, fmt.Sprintf(`version: 0.1
 http: {addr: "127.0.0.1:0", debug: {addr: none}, tls: none}
-auth: {local: {requiretotp: none}}
+auth: {local: {requiretotp: none}, %s}
 egress: {allow: [127.0.0.1/32]}
 cluster: {datadir: %s/data}
-`, h.dir))
-	return h
+`, providers, h.dir))
 }
 
 func (h *harborImport) try(line string) (string, error) {

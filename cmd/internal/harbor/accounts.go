@@ -16,7 +16,7 @@ type User struct {
 	Name  string `json:"username"`
 	Admin bool   `json:"sysadmin_flag"`
 	Email string `json:"email"`
-	// Subject is the user's name in Pontoon.
+	// Subject is the user's name in Pontoon, unless Client.ResolveUser finds another.
 	Subject string `json:"-"`
 }
 
@@ -33,7 +33,7 @@ func (c *Client) Users(ctx context.Context) ([]User, error) {
 	}
 	for i, u := range users {
 		users[i].Subject = UserSubject(u.Name)
-		if c.Settings.AuthMode.Value == "oidc_auth" && u.ID != builtInAdmin {
+		if c.Settings.AuthMode.Value == AuthOIDC && u.ID != builtInAdmin {
 			users[i].Subject = OIDCUserSubject(u.Name, u.Email, c.config.OIDCSuffix)
 		}
 	}

@@ -44,8 +44,9 @@ type Config struct {
 
 // Client reads Harbor's API. It is safe for concurrent use. Its errors wrap those of package remote.
 type Client struct {
-	// Settings are Harbor's settings at the time of Open.
+	// Settings and System describe Harbor at the time of Open.
 	Settings Settings
+	System   System
 
 	config    Config
 	api       *remote.Client
@@ -86,6 +87,11 @@ func Open(ctx context.Context, config Config) (*Client, error) {
 	if err := c.logIn(ctx); err != nil {
 		c.Close()
 		return nil, explainFirstError(err, u)
+	}
+	c.System, err = Get[System](ctx, c, "/systeminfo")
+	if err != nil {
+		c.Close()
+		return nil, fmt.Errorf("read Harbor's version: %w", err)
 	}
 	return c, nil
 }
@@ -180,6 +186,10 @@ type Settings struct {
 	ReadOnly         Setting[bool]   `json:"read_only"`
 	WebhooksEnabled  Setting[bool]   `json:"notification_enable"`
 	QuotasEnabled    Setting[bool]   `json:"quota_per_project_enable"`
+	// LDAPUserAttribute holds a user's login name, and LDAPMembershipAttribute the DNs of the user's groups.
+	LDAPUserAttribute       Setting[string]  `json:"ldap_uid"`
+	LDAPMembershipAttribute Setting[string]  `json:"ldap_group_membership_attribute"`
+	LDAPGroupFilter         Setting[*string] `json:"ldap_group_search_filter"`
 	// DefaultQuota is the quota of new projects in bytes, or -1.
 	DefaultQuota Setting[int64] `json:"storage_per_project"`
 }

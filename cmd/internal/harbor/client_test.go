@@ -74,7 +74,7 @@ func TestDifferentNamesGetDifferentValidSubjects(t *testing.T) {
 	}
 	seen := map[string]bool{}
 	for _, name := range names {
-		for _, subject := range []string{UserSubject(name), GroupSubject(Group{Name: name}), RobotSubject("", name), RobotSubject("team", "team+"+name)} {
+		for _, subject := range []string{UserSubject(name), GroupSubject(name), RobotSubject("", name), RobotSubject("team", "team+"+name)} {
 			if err := policy.CheckMember(subject, "viewer"); err != nil || seen[subject] {
 				t.Errorf("%q: %s is invalid or used twice: %v", name, subject, err)
 			}

@@ -41,6 +41,7 @@ type Registry struct {
 	Type       string `json:"type"`
 	URL        string `json:"url"`
 	Insecure   bool   `json:"insecure"`
+	Status     string `json:"status"`
 	CA         string `json:"ca_certificate"`
 	Credential struct {
 		User string `json:"access_key"`

@@ -6,8 +6,6 @@ import (
 	"regexp"
 	"strings"
 
-	"github.com/go-ldap/ldap/v3"
-
 	"github.com/pontoon-registry/pontoon/meta/policy"
 )
 
@@ -40,8 +38,8 @@ func UserSubject(name string) string {
 	return policy.KindUser + mapName(name, policy.CheckSubject(policy.KindUser+name) == nil)
 }
 
-// OIDCUserSubject returns the subject of an OIDC user. Pontoon names these users by their email address or, with another
-// usernameclaim, NAME@ISSUER. suffix is then the issuer's name. A user with neither gets a subject that no login has.
+// OIDCUserSubject returns the subject that an OIDC user has until the first login to Pontoon, which moves the account to the name
+// that the issuer sends. It is the email address or, with a suffix, NAME@SUFFIX. A user with neither gets a name that no login has.
 func OIDCUserSubject(name, email, suffix string) string {
 	switch {
 	case suffix != "":
@@ -52,17 +50,8 @@ func OIDCUserSubject(name, email, suffix string) string {
 	return policy.KindUser + mapName(name, false)
 }
 
-// GroupSubject returns the principal of a Harbor group. An LDAP group is named by the first value of its DN, as in Pontoon's
-// default configuration, so two LDAP groups can have the same principal.
-func GroupSubject(g Group) string {
-	name := g.Name
-	dn, err := ldap.ParseDN(g.DN)
-	if err == nil && len(dn.RDNs) > 0 && len(dn.RDNs[0].Attributes) > 0 {
-		// Harbor stores the DN in lower case, so the label has the better spelling.
-		if first := dn.RDNs[0].Attributes[0].Value; !strings.EqualFold(first, name) {
-			name = first
-		}
-	}
+// GroupSubject returns the principal of a group.
+func GroupSubject(name string) string {
 	return policy.KindGroup + mapName(name, policy.CheckMember(policy.KindGroup+name, "viewer") == nil)
 }
 

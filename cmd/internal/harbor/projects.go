@@ -15,6 +15,8 @@ type Project struct {
 	// RegistryID is the upstream Registry of a proxy cache, or 0.
 	RegistryID   int64 `json:"registry_id"`
 	Repositories int64 `json:"repo_count"`
+	// Charts counts the Helm charts in ChartMuseum, which Harbor had up to 2.7.
+	Charts int `json:"chart_count"`
 	// Metadata holds the project's settings, such as public and prevent_vul.
 	Metadata  map[string]string `json:"metadata"`
 	Allowlist Allowlist         `json:"cve_allowlist"`

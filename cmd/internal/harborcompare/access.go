@@ -3,10 +3,12 @@ package harborcompare
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
 
+	"github.com/pontoon-registry/pontoon/cmd/internal/harbor"
 	"github.com/pontoon-registry/pontoon/meta/policy"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 )
@@ -66,6 +68,10 @@ func (c *comparison) compareAccess(ctx context.Context) error {
 	source, err := c.readHarborAccounts(ctx)
 	if err != nil {
 		return fmt.Errorf("read Harbor's accounts: %w", err)
+	}
+	source, err = c.identify(ctx, source)
+	if err != nil {
+		return err
 	}
 	a := c.newAccessComparison(target)
 	inHarbor := map[string]bool{}
@@ -136,10 +142,16 @@ func canLogIn(p *adminv1.AccountPermissions) bool {
 
 func (a accessComparison) compareAccount(h *account) {
 	p := a.accounts[h.subject]
+	if h.unverified != "" {
+		a.differs(h, unverified, "", h.unverified)
+	}
+	pontoonAdmits := h.rejected == "" && !p.GetDisabled() && (h.inDirectory || canLogIn(p))
 	switch {
-	case h.inactive != "" && canLogIn(p):
+	case h.inactive != "" && pontoonAdmits:
 		a.differs(h, loginExtra, h.inactive, active)
 	case h.inactive != "":
+	case h.rejected != "":
+		a.differs(h, loginMissing, active, h.rejected)
 	case p.GetDisabled():
 		a.differs(h, loginRevoked, active, "disabled")
 	default:
@@ -166,6 +178,8 @@ func (a accessComparison) compareLogin(h *account, p *adminv1.AccountPermissions
 		expires = credential.GetExpires().AsTime()
 	}
 	switch {
+	case h.inDirectory && !strings.EqualFold(h.subject, policy.KindUser+h.name):
+		a.differs(h, loginDifferent, "logs in as "+h.name, "logs in as "+strings.TrimPrefix(h.subject, policy.KindUser))
 	case h.kind == "":
 	case credential == nil:
 		a.differs(h, loginMissing, active, "no imported credential")
@@ -193,6 +207,9 @@ func formatExpiry(t time.Time) string {
 
 func (a accessComparison) comparePermissions(h *account, p *adminv1.AccountPermissions) {
 	own := grantsOf(p)
+	for _, group := range h.pontoonGroups {
+		maps.Copy(own, grantsOf(a.accounts[policy.KindGroup+group]))
+	}
 	for g := range h.grants {
 		shared := a.anonymous.cover(g) || (h.subject != policy.Anonymous && a.loggedIn.cover(g))
 		if !own.cover(g) && !shared && !a.excludes(g.pattern) {
@@ -209,8 +226,8 @@ func (a accessComparison) comparePermissions(h *account, p *adminv1.AccountPermi
 // compareProvider checks that Pontoon has the kind of identity provider that Harbor's users need.
 func (c *comparison) compareProvider(sources []string) {
 	mode := c.Harbor.Settings.AuthMode.Value
-	matches := func(source string) bool { return (source == policy.SourceLDAP) == (mode == authLDAP) }
-	if mode != authDatabase && !slices.ContainsFunc(sources, matches) && !slices.Contains(c.ExcludeAccounts, mode) {
+	matches := func(source string) bool { return (source == policy.SourceLDAP) == (mode == harbor.AuthLDAP) }
+	if mode != harbor.AuthDatabase && !slices.ContainsFunc(sources, matches) && !slices.Contains(c.ExcludeAccounts, mode) {
 		c.add(Difference{Kind: loginMissing, Name: mode, Harbor: "identity provider", Pontoon: "not configured"})
 	}
 }

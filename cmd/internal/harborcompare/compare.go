@@ -1,18 +1,20 @@
-// Package harborcompare compares a Harbor registry with Pontoon: all tags and manifests, the accounts that can log in, and the
-// repositories that each account may pull from and push to.
+// Package harborcompare compares a Harbor registry with Pontoon: all tags and manifests, the accounts that can log in, the
+// repositories that each account may pull from and push to, and the logins to other registries.
 //
 // # Guarantees
 //
 //   - It changes neither registry.
-//   - Harbor's permissions are derived from its API, and share only the name mapping with the import. Pontoon's are evaluated by a node.
-//   - The number of requests grows with the number of projects and repositories, and with the pages of each list.
+//   - Harbor's permissions are derived from its API, and Pontoon's are evaluated by a node. Neither uses the import's conversion.
+//   - Each LDAP user of Harbor is compared with the groups that a login would have on each side.
+//   - An account or remote that cannot be checked is in Report.Unverified.
+//   - The requests grow with the number of projects, repositories, remotes and external accounts, and with the pages of each list.
 //
 // # Non-guarantees
 //
 //   - Neither side is a snapshot, so concurrent changes may appear as differences.
 //   - It compares no layers and no secrets, and ignores quotas, immutable tags and read-only modes. Of policies, it reports only
 //     the pulls that Pontoon denies for lack of a scan.
-//   - Harbor does not store the members of groups, so groups are compared as accounts of their own.
+//   - People who never logged in to Harbor are covered only by their groups, without nested groups.
 package harborcompare
 
 import (
@@ -37,6 +39,9 @@ const (
 	loginExtra        = "login-extra"
 	permissionExtra   = "permission-extra"
 	scanMissing       = "scan-missing"
+	remoteMissing     = "remote-missing"
+	remoteFailing     = "remote-failing"
+	chartsMissing     = "charts-missing"
 	cacheDifferent    = "cache-different"
 	repositoryMissing = "repository-missing"
 	tagMissing        = "tag-missing"
@@ -45,11 +50,14 @@ const (
 	repositoryExtra   = "repository-extra"
 	tagExtra          = "tag-extra"
 	manifestExtra     = "manifest-extra"
+	// unverified is not a difference: it marks an item that could not be checked.
+	unverified = "unverified"
 )
 
 // kindOrder starts with the access that a return to Harbor would restore.
 var kindOrder = []string{
 	loginRevoked, loginMissing, permissionMissing, loginDifferent, loginExtra, permissionExtra, scanMissing,
+	remoteMissing, remoteFailing, chartsMissing,
 	cacheDifferent, repositoryMissing, tagMissing, manifestMissing, tagDifferent, repositoryExtra, tagExtra, manifestExtra,
 }
 
@@ -70,8 +78,9 @@ type Difference struct {
 
 // Report is the result of a comparison.
 type Report struct {
-	// Accounts, Repositories, Tags and Manifests count the compared items of Harbor.
+	// Accounts, Remotes, Repositories, Tags and Manifests count the compared items of Harbor.
 	Accounts     int `json:"accounts"`
+	Remotes      int `json:"remotes"`
 	Repositories int `json:"repositories"`
 	Tags         int `json:"tags"`
 	Manifests    int `json:"manifests"`
@@ -79,6 +88,8 @@ type Report struct {
 	Total       int            `json:"total"`
 	Kinds       map[string]int `json:"kinds"`
 	Differences []Difference   `json:"differences"`
+	// Unverified are the items that may or may not differ. Their field Pontoon has the reason.
+	Unverified []Difference `json:"unverified"`
 	// Caches are the projects whose images were not compared, because they are pull-through caches on both sides.
 	Caches []string `json:"caches"`
 	// NewSecrets are the subjects with a valid secret or token that was created in Pontoon. They are not differences.
@@ -87,7 +98,10 @@ type Report struct {
 
 // Pontoon reads the registry that replaces Harbor. It must be safe for concurrent use.
 type Pontoon interface {
+	harbor.Resolver
 	Accounts(ctx context.Context) (Accounts, error)
+	// CheckRemote logs in to a remote, and returns the problem, if any. See also ErrNoRemote and ErrDenied.
+	CheckRemote(ctx context.Context, name string) (problem string, err error)
 	// Repositories returns the names of all repositories, and the patterns of the pull-through caches.
 	Repositories(ctx context.Context) (names, caches []string, err error)
 	Content(ctx context.Context, repository string) ([]*adminv1.Tag, []*adminv1.Manifest, error)
@@ -108,10 +122,10 @@ type Accounts struct {
 type Config struct {
 	Harbor  *harbor.Client
 	Pontoon Pontoon
-	// SkipAccess and SkipImages omit one half of the comparison.
-	SkipAccess, SkipImages bool
+	// Each of these omits one part of the comparison.
+	SkipAccess, SkipRemotes, SkipImages bool
 	// ExcludeAccounts are subjects or names in Harbor. ExcludeProjects also excludes the projects' robots.
-	ExcludeAccounts, ExcludeProjects []string
+	ExcludeAccounts, ExcludeProjects, ExcludeRemotes []string
 	// Progress is called after each project or repository. It is required.
 	Progress func(label string, done, total int64)
 }
@@ -132,10 +146,17 @@ func Run(ctx context.Context, config Config) (*Report, error) {
 		return nil, fmt.Errorf("list Harbor's projects: %w", err)
 	}
 	c := &comparison{Config: config, now: time.Now()}
-	c.report = Report{Kinds: map[string]int{}, Differences: []Difference{}, Caches: []string{}, NewSecrets: []string{}}
+	c.report = Report{
+		Kinds: map[string]int{}, Differences: []Difference{}, Unverified: []Difference{}, Caches: []string{}, NewSecrets: []string{},
+	}
 	c.projects = slices.DeleteFunc(projects, func(p harbor.Project) bool { return c.excludes(p.Name) })
 	if !c.SkipAccess {
 		if err := c.compareAccess(ctx); err != nil {
+			return nil, err
+		}
+	}
+	if !c.SkipRemotes {
+		if err := c.compareRemotes(ctx); err != nil {
 			return nil, err
 		}
 	}
@@ -144,11 +165,14 @@ func Run(ctx context.Context, config Config) (*Report, error) {
 			return nil, err
 		}
 	}
-	slices.SortFunc(c.report.Differences, func(a, b Difference) int {
-		return cmp.Or(slices.Index(kindOrder, a.Kind)-slices.Index(kindOrder, b.Kind), cmp.Compare(a.Name, b.Name),
-			cmp.Compare(a.HarborName, b.HarborName), cmp.Compare(a.Harbor, b.Harbor), cmp.Compare(a.Pontoon, b.Pontoon))
-	})
+	slices.SortFunc(c.report.Differences, compareDifferences)
+	slices.SortFunc(c.report.Unverified, compareDifferences)
 	return &c.report, nil
+}
+
+func compareDifferences(a, b Difference) int {
+	return cmp.Or(slices.Index(kindOrder, a.Kind)-slices.Index(kindOrder, b.Kind), cmp.Compare(a.Name, b.Name),
+		cmp.Compare(a.HarborName, b.HarborName), cmp.Compare(a.Harbor, b.Harbor), cmp.Compare(a.Pontoon, b.Pontoon))
 }
 
 // excludes reports whether a project, repository or pattern belongs to an excluded project.
@@ -164,6 +188,10 @@ func projectOf(name string) string {
 func (c *comparison) add(d Difference) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	if d.Kind == unverified {
+		c.report.Unverified = append(c.report.Unverified, d)
+		return
+	}
 	c.report.Total++
 	c.report.Kinds[d.Kind]++
 	if c.report.Kinds[d.Kind] <= maxListed {

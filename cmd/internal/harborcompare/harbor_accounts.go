@@ -15,13 +15,6 @@ import (
 // This file models how Harbor authorizes pulls and pushes (its packages common/security and common/rbac/project). A test checks the
 // model against the tokens that a real Harbor issued.
 
-// Harbor's authentication modes.
-const (
-	authDatabase = "db_auth"
-	authLDAP     = "ldap_auth"
-	authOIDC     = "oidc_auth"
-)
-
 // The kinds of imported credentials.
 const (
 	kindPassword  = "password"
@@ -39,11 +32,24 @@ type account struct {
 	expires  time.Time
 	// grants do not include the public projects.
 	grants grants
+	admin  bool
+	// unverified is the reason why the account's access cannot be checked completely, if any.
+	unverified string
+
+	// The other fields are for users and groups. See identify.
+	user  *harbor.User
+	group *harbor.Group
+	// rejected is the reason why Pontoon does not let the user log in, if any. inDirectory is true if its LDAP login does.
+	rejected    string
+	inDirectory bool
+	// pontoonGroups are the names of the user's LDAP groups in Pontoon. sameName are the DNs of other groups with the group's name.
+	pontoonGroups, sameName []string
 }
 
 func (a *account) credential() credentialName { return credentialName{a.kind, a.name} }
 
 func (a *account) makeAdmin() {
+	a.admin = true
 	a.grants[grant{pull, policy.Everything}] = true
 	a.grants[grant{push, policy.Everything}] = true
 }
@@ -113,11 +119,11 @@ func (c *comparison) readHarborAccounts(ctx context.Context) ([]*account, error)
 func (c *comparison) readUsers(ctx context.Context, entities map[entity]*account) error {
 	users, err := c.Harbor.Users(ctx)
 	for _, u := range users {
-		a := &account{name: u.Name, subject: u.Subject, grants: grants{}}
+		a := &account{name: u.Name, subject: u.Subject, user: &u, grants: grants{}}
 		switch mode := c.Harbor.Settings.AuthMode.Value; {
-		case mode == authDatabase, u.ID == 1: // the built-in admin is local in every mode
+		case mode == harbor.AuthDatabase, u.ID == 1: // the built-in admin is local in every mode
 			a.kind = kindPassword
-		case mode == authOIDC:
+		case mode == harbor.AuthOIDC:
 			a.kind = kindCLISecret
 		}
 		if u.Admin {
@@ -131,11 +137,11 @@ func (c *comparison) readUsers(ctx context.Context, entities map[entity]*account
 func (c *comparison) readGroups(ctx context.Context, entities map[entity]*account) error {
 	var admins harbor.Group
 	switch settings := c.Harbor.Settings; settings.AuthMode.Value {
-	case authDatabase:
+	case harbor.AuthDatabase:
 		return nil
-	case authLDAP:
+	case harbor.AuthLDAP:
 		admins.DN = strings.TrimSpace(settings.LDAPAdminGroupDN.Value)
-	case authOIDC:
+	case harbor.AuthOIDC:
 		admins.Name = settings.OIDCAdminGroup.Value
 	}
 	isAdmins := func(g harbor.Group) bool {
@@ -146,7 +152,8 @@ func (c *comparison) readGroups(ctx context.Context, entities map[entity]*accoun
 		groups = append(groups, admins)
 	}
 	for _, g := range groups {
-		a := &account{name: cmp.Or(g.DN, g.Name), subject: harbor.GroupSubject(g), grants: grants{}}
+		name := cmp.Or(g.DN, g.Name)
+		a := &account{name: name, subject: policy.KindGroup + name, group: &g, grants: grants{}}
 		if isAdmins(g) {
 			a.makeAdmin()
 		}
@@ -170,6 +177,15 @@ func (c *comparison) robotAccount(r harbor.Robot) *account {
 		for _, pattern := range robotPatterns(r, action, c.projects) {
 			a.grants[grant{action, pattern}] = true
 		}
+	}
+	// Before 2.10, Harbor evaluates a robot's system permissions instead of its permissions in projects.
+	hasSystemAccess := slices.ContainsFunc(r.Permissions, func(p harbor.Permission) bool { return p.Kind == "system" && len(p.Access) > 0 })
+	switch minor := c.Harbor.System.Minor(); {
+	case !hasSystemAccess || len(a.grants) == 0:
+	case minor == 0:
+		a.unverified = "the robot's permissions depend on Harbor's version, which is unknown"
+	case minor < 10:
+		clear(a.grants)
 	}
 	return a
 }

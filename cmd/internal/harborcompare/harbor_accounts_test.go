@@ -63,7 +63,7 @@ func TestModelAgreesWithTheTokensOfARealHarbor(t *testing.T) {
 func predictToken(accounts []*account, login string, all grants, projects []string) string {
 	accepted := login == "anonymous"
 	for _, a := range accounts {
-		isMember := slices.ContainsFunc(providerGroups[login], func(g string) bool { return strings.EqualFold(a.subject, "group:"+g) })
+		isMember := a.group != nil && slices.Contains(providerGroups[login], a.group.Name)
 		if (a.name == login && a.inactive == "") || isMember {
 			accepted = true
 			maps.Copy(all, a.grants)

@@ -31,6 +31,11 @@ func (c *comparison) compareImages(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	for _, p := range c.projects {
+		if p.Charts > 0 {
+			c.add(Difference{Kind: chartsMissing, Name: p.Name, Harbor: verb.Count(p.Charts, "chart") + " in ChartMuseum"})
+		}
+	}
 	projects := c.compareCaches(caches)
 	repositories := map[string]presence{}
 	for _, name := range names {

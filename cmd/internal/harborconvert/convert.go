@@ -3,6 +3,7 @@
 // # Guarantees
 //
 //   - A permission or filter that cannot be expressed exactly is narrowed or omitted, or else it gets a note of the kind Wider.
+//   - The name of an LDAP group comes from a node's directory. A group that is unknown there, or shares its name, gets no roles.
 //   - Neither the files nor the report contain a webhook's URL or header.
 //   - The converted retention rules delete nothing until the operator activates them.
 //   - Any failed request fails the conversion, because applying an incomplete result would prune objects. The exception is a
@@ -11,7 +12,7 @@
 // # Non-guarantees
 //
 //   - The result is no snapshot unless Harbor is read-only.
-//   - The package does not contact Pontoon, so it knows neither its objects nor its configuration.
+//   - Apart from the names of users and groups, it knows neither Pontoon's objects nor its configuration.
 package harborconvert
 
 import (
@@ -46,6 +47,7 @@ type Result struct {
 // source holds the lists that the conversions of all projects share. They only read it.
 type source struct {
 	*harbor.Client
+	resolver  harbor.Resolver
 	now       time.Time
 	projects  []harbor.Project
 	allowlist harbor.Allowlist
@@ -68,15 +70,18 @@ type part struct {
 }
 
 // Convert reads and converts everything. It calls progress after each project, from one goroutine at a time.
-func Convert(ctx context.Context, client *harbor.Client, now time.Time, progress func(done, total int)) (*Result, error) {
+func Convert(
+	ctx context.Context, client *harbor.Client, resolver harbor.Resolver, now time.Time, progress func(done, total int),
+) (*Result, error) {
 	r, err := newResult(ctx, client, now)
 	if err != nil {
 		return nil, err
 	}
 	system := r.parts[0]
+	system.resolver = resolver
 	for _, step := range []func(context.Context) error{
 		system.convertAccounts, system.convertSystemRobots, system.convertQuotas, system.convertSystemAllowlist,
-		system.convertRemotes, system.convertReplications, system.noteLabels, system.notePreheating,
+		system.convertRemotes, system.convertReplications, system.noteLabels, system.notePreheating, system.noteVersion,
 	} {
 		if err := step(ctx); err != nil {
 			return nil, err

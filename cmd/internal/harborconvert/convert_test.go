@@ -1,6 +1,7 @@
 package harborconvert
 
 import (
+	"context"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -13,6 +14,7 @@ import (
 	"github.com/pontoon-registry/pontoon/cmd/internal/harbor"
 	"github.com/pontoon-registry/pontoon/cmd/internal/harbortest"
 	"github.com/pontoon-registry/pontoon/cmd/internal/objectfile"
+	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 )
 
 // recordedAt is shortly after the recordings were made.
@@ -32,13 +34,24 @@ type converted struct {
 	text string
 }
 
+// noNode is a harbor.Resolver without a node. Package cli tests the names that a node finds.
+type noNode struct{}
+
+func (noNode) ResolveUser(context.Context, *adminv1.ResolveUserRequest) (*adminv1.ResolveUserResponse, error) {
+	return nil, harbor.ErrUnresolved
+}
+
+func (noNode) ResolveGroup(context.Context, *adminv1.ResolveGroupRequest) (*adminv1.ResolveGroupResponse, error) {
+	return nil, harbor.ErrUnresolved
+}
+
 // convert converts a Harbor, and checks that the files can be loaded.
 func convert(t *testing.T, h *harbortest.Server) converted {
 	t.Helper()
 	client, err := harbor.Open(t.Context(), harbor.Config{Address: h.URL, Login: remote.Login{User: harbortest.User, Password: harbortest.Password}})
 	must(t, err)
 	defer client.Close()
-	result, err := Convert(t.Context(), client, recordedAt, func(int, int) {})
+	result, err := Convert(t.Context(), client, noNode{}, recordedAt, func(int, int) {})
 	must(t, err)
 	c, dir := converted{Result: result, t: t}, t.TempDir()
 	must(t, result.Write(dir))
@@ -94,19 +107,29 @@ func TestInexactConversionsAreReported(t *testing.T) {
 }
 
 func TestAccountsOfIdentityProviders(t *testing.T) {
-	convert(t, harbortest.Start(t, "ldap")).want("group:Platform Team: maintainer", "user:lena: admin", "who: ['group:registry-admins', 'user:admin']")
+	convert(t, harbortest.Start(t, "ldap")).want("!group:", "user:lena: admin", "who: ['user:admin']")
 	convert(t, harbortest.Start(t, "oidc")).want("group:/org/qa: viewer", "user:olga@example.com: admin", "who: ['group:registry-admins', 'user:admin']")
 }
 
 const firstPage = "page_size=100&page=1"
 
-func TestLDAPGroupsOfOneNameGetNoRoles(t *testing.T) {
-	h := harbortest.Start(t, "ldap")
-	h.Edit("/usergroups?"+firstPage, "cn=developers,ou=groups", "cn=registry-admins,ou=guests")
+func TestSettingsHaveTheMeaningOfHarborsVersion(t *testing.T) {
+	const imagesOnly, robotRule = "name: shop/images-only", "harbor-robot-inventory"
+	h := harbortest.Start(t, "v2.7")
 	c := convert(t, h)
-	c.wantNote(ambiguousName, "group:registry-admins")
-	c.wantNote(unknownMember, "team/developers")
-	c.want("who: ['user:admin']", "!registry-admins: developer")
+	c.wantNote(chartMuseum, "shop")
+	c.wantNote(invalidReplication, "images-only: the resource filter")
+	c.wantNote(ignoredRobotProjects, "robot$inventory")
+	c.wantNote(adminsReplicate, "shop/promote")
+	c.want("!"+imagesOnly, "!"+robotRule, "harbor-robot-deploy", "!Notary", "!"+unknownVersion.text)
+	for version, texts := range map[string][]string{
+		"v2.8.0-89ef156d": {imagesOnly, "!" + robotRule},
+		"v2.10.0":         {imagesOnly, robotRule},
+		"custom":          {"!" + imagesOnly, "!" + robotRule, "version custom"},
+	} {
+		h.Set("/systeminfo", `{"with_notary":true,"harbor_version":"`+version+`"}`)
+		convert(t, h).want(append(texts, "Notary")...)
+	}
 }
 
 func TestFiltersAreNeverDropped(t *testing.T) {

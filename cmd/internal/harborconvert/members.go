@@ -2,10 +2,6 @@ package harborconvert
 
 import (
 	"context"
-	"fmt"
-	"maps"
-	"slices"
-	"strings"
 
 	"github.com/pontoon-registry/pontoon/cmd/internal/harbor"
 	"github.com/pontoon-registry/pontoon/meta/policy"
@@ -28,15 +24,15 @@ var roles = map[harbor.Role]struct {
 
 // convertAccounts names the users and groups, and converts the system admins.
 func (p *part) convertAccounts(ctx context.Context) error {
-	users, err := p.Users(ctx)
+	users, err := p.nameUsers(ctx)
 	if err != nil {
 		return err
 	}
-	groups, err := p.Groups(ctx)
+	groups, err := p.nameGroups(ctx)
 	if err != nil {
 		return err
 	}
-	admins := sortedSet(append(p.nameUsers(users), p.nameGroups(groups)...))
+	admins := sortedSet(append(users, groups...))
 	p.addRule("harbor-admins", &metav1.Rule{Who: admins, Role: "admin", Repositories: []string{policy.Everything}})
 	p.note(systemAdmins, admins...)
 	removal := &adminv1.Object_InitialRule{InitialRule: &adminv1.InitialRuleSpec{Removed: true}}
@@ -44,10 +40,10 @@ func (p *part) convertAccounts(ctx context.Context) error {
 	p.note(initialRule)
 	p.note(sameNames)
 	p.note(history)
-	if mode := p.Settings.AuthMode.Value; mode != "db_auth" {
+	if mode := p.Settings.AuthMode.Value; mode != harbor.AuthDatabase {
 		p.note(identityProvider, mode)
 	}
-	if p.Settings.AuthMode.Value == "oidc_auth" {
+	if p.Settings.AuthMode.Value == harbor.AuthOIDC {
 		p.note(oidcNames)
 	}
 	if p.Settings.OIDCGroupFilter.Value != "" {
@@ -57,69 +53,6 @@ func (p *part) convertAccounts(ctx context.Context) error {
 		p.note(projectCreators)
 	}
 	return nil
-}
-
-// nameUsers sets source.users, and returns the system admins.
-func (p *part) nameUsers(users []harbor.User) (admins []string) {
-	p.users = map[int64]string{}
-	for _, u := range users {
-		p.users[u.ID] = u.Subject
-	}
-	p.dropAmbiguous(p.users)
-	for _, u := range users {
-		if u.Subject != policy.KindUser+u.Name {
-			p.note(renamed, fmt.Sprintf("user %s is %s", u.Name, u.Subject))
-		}
-		if u.Admin && p.users[u.ID] != "" {
-			admins = append(admins, u.Subject)
-		}
-	}
-	return admins
-}
-
-// nameGroups sets source.groups, and returns the group of system admins, if there is one.
-func (p *part) nameGroups(groups []harbor.Group) (admins []string) {
-	var admin harbor.Group
-	switch p.Settings.AuthMode.Value {
-	case "ldap_auth":
-		admin.DN = p.Settings.LDAPAdminGroupDN.Value
-	case "oidc_auth":
-		admin.Name = p.Settings.OIDCAdminGroup.Value
-	}
-	i := slices.IndexFunc(groups, func(g harbor.Group) bool {
-		return strings.EqualFold(g.DN, admin.DN) && (g.DN != "" || g.Name == admin.Name)
-	})
-	if i >= 0 {
-		admin = groups[i]
-	} else if admin != (harbor.Group{}) {
-		groups = append(groups, admin)
-	}
-	p.groups = map[int64]string{}
-	for _, g := range groups {
-		p.groups[g.ID] = harbor.GroupSubject(g)
-		if g.DN != "" {
-			p.note(ldapGroups, g.DN+" is "+p.groups[g.ID])
-		} else if p.groups[g.ID] != policy.KindGroup+g.Name {
-			p.note(renamed, fmt.Sprintf("group %s is %s", g.Name, p.groups[g.ID]))
-		}
-	}
-	p.dropAmbiguous(p.groups)
-	if subject := p.groups[admin.ID]; subject != "" {
-		return []string{subject}
-	}
-	return nil
-}
-
-// dropAmbiguous removes the accounts that share a subject, because each would get the roles of the others.
-func (p *part) dropAmbiguous(subjects map[int64]string) {
-	uses := map[string]int{}
-	for _, subject := range subjects {
-		uses[subject]++
-		if uses[subject] == 2 {
-			p.note(ambiguousName, subject)
-		}
-	}
-	maps.DeleteFunc(subjects, func(_ int64, subject string) bool { return uses[subject] > 1 })
 }
 
 func (p *part) addRule(name string, rule *metav1.Rule) {

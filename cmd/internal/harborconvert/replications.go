@@ -39,6 +39,7 @@ func (p *part) convertReplications(ctx context.Context) error {
 				p.note(allRepositories, "replication rule "+name)
 			} else {
 				name = project + "/" + name
+				p.note(adminsReplicate, name)
 			}
 			spec := &adminv1.MirrorSpec{Rule: rule}
 			if !r.Enabled {
@@ -85,7 +86,7 @@ func (p *part) mirrorRules(r harbor.Replication) (rules []*metav1.MirrorRule, er
 			return nil, fmt.Errorf("schedule: %w", err)
 		}
 	}
-	sources, err := convertFilters(r.Filters, base)
+	sources, err := p.convertFilters(r.Filters, base)
 	if err != nil {
 		return nil, err
 	}
@@ -108,7 +109,7 @@ func (p *part) mirrorRules(r harbor.Replication) (rules []*metav1.MirrorRule, er
 }
 
 // convertFilters sets the tags of a rule, and returns the patterns of its source repositories.
-func convertFilters(filters []harbor.Filter, rule *metav1.MirrorRule) (sources []string, err error) {
+func (p *part) convertFilters(filters []harbor.Filter, rule *metav1.MirrorRule) (sources []string, err error) {
 	sources = []string{policy.Everything}
 	seen := map[string]bool{}
 	for _, f := range filters {
@@ -125,7 +126,8 @@ func convertFilters(filters []harbor.Filter, rule *metav1.MirrorRule) (sources [
 			rule.ExceptTags, err = doublestar.Tags(value)
 		case f.Type == "tag" && isText:
 			rule.Tags, err = doublestar.Tags(value)
-		case f.Type == "resource" && value != "chart": // Harbor 2.16 ignores this filter
+		case f.Type == "resource" && value == "artifact":
+		case f.Type == "resource" && value == "image" && p.System.Minor() >= ignoresResourceFilter:
 		default:
 			err = errors.New("there is no such filter in Pontoon")
 		}

@@ -24,11 +24,17 @@ var (
 		"Roles are granted by name: a user, group or project that Pontoon already has, such as admin, is taken for Harbor's.",
 		"Check `pontoon user list` and `pontoon project list` before you apply the files."}
 	oidcNames = &topic{Wider,
-		"OIDC users get their roles by email address or, with --oidc-suffix, by Harbor's user name, which they may have chosen.",
-		"Check that these names are the values of the issuer's usernameclaim."}
+		"Until their CLI secrets are imported, the roles of OIDC users go to whoever logs in with the name in the files.",
+		"Import the credentials with Harbor's key file, which ties each name to its OIDC subject."}
+	unresolvedUsers = &topic{Wider,
+		"These names are taken from Harbor without a check, and may belong to others in Pontoon.",
+		"Configure Harbor's identity provider, and repeat the import on a node."}
 	ldapGroups = &topic{Wider,
-		"LDAP groups match by name instead of DN, so a group of the same name in another branch gets the same roles.",
-		"Restrict auth.ldap.groups.base. Check the names, which are case-sensitive."}
+		"LDAP groups match by name instead of DN. These names are unique now, but a new group with one of them would get its roles.",
+		"Restrict auth.ldap.groups.base to branches in which only admins create groups."}
+	adminsReplicate = &topic{Wider,
+		"Project admins can start these replication rules. In Harbor, only system admins could.",
+		"If a rule needs approval, add 'paused: true' to it: only a registry-wide admin can resume it."}
 	groupFilter = &topic{Wider,
 		"The OIDC group filter is not imported, so all groups in a token apply.",
 		"Remove the members that the filter excluded."}
@@ -71,7 +77,16 @@ var (
 		"Apply the files of projects in parts, each with its own --source. Apply retention-inactive.yml before other settings."}
 	identityProvider = &topic{Action,
 		"The settings of the identity provider are not imported.",
-		"Configure the same provider in auth.ldap or auth.oidc, without a group prefix."}
+		"Configure the same provider in auth.ldap or auth.oidc. Copy its filters, or Pontoon admits users whom Harbor rejects."}
+	unresolvedGroups = &topic{Action,
+		"These LDAP groups get no roles, because their names are unknown.",
+		"Configure auth.ldap with Harbor's directory, and repeat the import on a node."}
+	unknownVersion = &topic{Action,
+		"The import knows Harbor 2.5 to 2.16. It reads the settings of an unknown version in their oldest, narrowest meaning.",
+		"Check the robots and replication rules in the files."}
+	chartMuseum = &topic{Action,
+		"These projects have Helm charts in ChartMuseum, which are not imported. Pontoon does not serve /chartrepo.",
+		"Before the switch, copy each chart with `helm pull` and `helm push`, and change its clients to oci:// URLs."}
 	legacyRobot = &topic{Action,
 		"These robots are from before Harbor 2.2, and have no secret that can be imported.",
 		"Issue new secrets with `pontoon robot rotate`."}
@@ -114,7 +129,19 @@ var (
 		"Delete unused ones in Harbor and repeat the import, or combine them."}
 	ambiguousName = &topic{Omitted,
 		"The roles of different users or groups that would have the same name.",
-		"Rename one of them at the identity provider."}
+		"Rename one of them at the identity provider, or exclude it with auth.ldap.groups.base or filter, and repeat the import."}
+	notInDirectory = &topic{Omitted,
+		"The roles of users and groups that auth.ldap does not find.",
+		"If they still exist, correct the bases and filters of auth.ldap, and repeat the import."}
+	takenName = &topic{Omitted,
+		"The roles of users whose names belong to other users of Pontoon.",
+		"Check the name with `pontoon user show`. Once it is free, repeat the import."}
+	ignoredRobotProjects = &topic{Omitted,
+		"The project permissions of these robots, which Harbor before 2.10 ignores because they also have a system permission.",
+		"If a robot needs them, give it a role with `pontoon project member add`."}
+	notary = &topic{Omitted,
+		"Docker Content Trust signatures, which are in Notary's database.",
+		"Sign the images again with cosign or Notation. Clients must unset DOCKER_CONTENT_TRUST."}
 	unknownMember = &topic{Omitted,
 		"Members whose account or role is unknown or ambiguous.",
 		"Repeat the import, or add them with `pontoon project member add`."}

@@ -144,6 +144,10 @@ func (p *part) convertSystemRobots(ctx context.Context) error {
 // patternsByRole returns the repositories in which a system robot has each role, and the actions that it loses.
 func (p *part) patternsByRole(r harbor.Robot) (patterns map[string][]string, lost []string) {
 	byProject, lost := accessByProject(r)
+	if len(lost) > 0 && len(byProject) > 0 && p.System.Minor() < combinesRobotPermissions {
+		p.note(ignoredRobotProjects, r.Login)
+		return nil, lost
+	}
 	patterns = map[string][]string{}
 	everywhere, lostEverywhere := robotRole(byProject[allProjects])
 	lost = append(lost, lostEverywhere...)

@@ -8,8 +8,10 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/go-jose/go-jose/v4/jwt"
+	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/pontoon-registry/pontoon/cmd/internal/harbor"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
@@ -21,6 +23,9 @@ type Credentials struct {
 	Accounts    []*adminv1.HarborCredential
 	// Remotes are the registry endpoints that have a login. Without a key, their passwords are empty.
 	Remotes []Remote
+	// Idle are the users whose CLI secrets have expired because they were not used. WithoutGroups are the other users of CLI
+	// secrets whose groups Harbor may have read from the provider's userinfo endpoint.
+	Idle, WithoutGroups []string
 	// Skipped explains the rows that cannot be imported.
 	Skipped []*adminv1.CredentialOutcome
 }
@@ -35,8 +40,9 @@ func (c *Credentials) skip(kind, name, reason string) {
 	c.Skipped = append(c.Skipped, &adminv1.CredentialOutcome{Kind: kind, Name: name, Outcome: "skipped", Detail: reason})
 }
 
-// Credentials returns the dump's credentials. key may be nil. See harbor.OIDCUserSubject for oidcSuffix.
-func (d *Dump) Credentials(key *Key, oidcSuffix string) (*Credentials, error) {
+// Credentials returns the dump's credentials. key may be nil. See harbor.OIDCUserSubject for oidcSuffix. A CLI secret
+// has expired if its user has not been active since activeSince.
+func (d *Dump) Credentials(key *Key, oidcSuffix string, activeSince time.Time) (*Credentials, error) {
 	if key != nil {
 		if err := d.checkKey(key); err != nil {
 			return nil, err
@@ -46,7 +52,7 @@ func (d *Dump) Credentials(key *Key, oidcSuffix string) (*Credentials, error) {
 	for _, id := range slices.Sorted(maps.Keys(d.users)) {
 		u := d.users[id]
 		if _, ok := d.oidcUsers[id]; ok {
-			d.addCLISecret(c, u.password, key, oidcSuffix)
+			d.addCLISecret(c, u.password, key, oidcSuffix, activeSince)
 		} else if d.isLocal(u) {
 			c.Accounts = append(c.Accounts, u.password)
 		}
@@ -77,11 +83,11 @@ func (d *Dump) isLocal(u user) bool {
 	case mode == "": // the mode may come from Harbor's environment
 		return !slices.Contains(providerComments, u.comment)
 	}
-	return mode == "db_auth"
+	return mode == harbor.AuthDatabase
 }
 
 // addCLISecret adds the credential even if it cannot be decrypted, so that an earlier import of it is not revoked.
-func (d *Dump) addCLISecret(c *Credentials, u *adminv1.HarborCredential, key *Key, suffix string) {
+func (d *Dump) addCLISecret(c *Credentials, u *adminv1.HarborCredential, key *Key, suffix string, activeSince time.Time) {
 	stored := d.oidcUsers[u.GetId()]
 	credential := &adminv1.HarborCredential{
 		Kind: "cli-secret", Id: u.GetId(), Name: u.GetName(), Subject: harbor.OIDCUserSubject(u.GetName(), u.GetEmail(), suffix),
@@ -97,26 +103,46 @@ func (d *Dump) addCLISecret(c *Credentials, u *adminv1.HarborCredential, key *Ke
 		return
 	}
 	credential.Secret = secret
-	if token, err := key.decrypt(stored.token); err == nil {
-		credential.Groups = d.groupsOf(token)
+	// Harbor keeps the users who have left, but rejects their secrets once the provider no longer refreshes their tokens.
+	expiry, claims := readToken(key, stored.token)
+	credential.Groups = d.groupsOf(claims)
+	switch groupsClaim := d.settings["oidc_groups_claim"]; {
+	case expiry.Before(activeSince):
+		credential.Expires = timestamppb.New(expiry)
+		c.Idle = append(c.Idle, u.GetName())
+	case groupsClaim != "" && claims[groupsClaim] == nil:
+		c.WithoutGroups = append(c.WithoutGroups, u.GetName())
 	}
 }
 
-// groupsOf returns the groups in the ID token that Harbor verified at a user's last login, or nil if it has none.
-func (d *Dump) groupsOf(storedToken string) (groups []string) {
+// readToken returns the expiry of the token that Harbor stored at a user's last login or refresh, and the claims of its ID token.
+// The expiry of an unreadable token, which Harbor rejects, is the zero time.
+func readToken(key *Key, stored string) (expiry time.Time, claims map[string]json.RawMessage) {
 	var token struct {
-		ID string `json:"id_token"`
+		ID     string    `json:"id_token"`
+		Expiry time.Time `json:"expiry"`
 	}
-	err := json.Unmarshal([]byte(storedToken), &token)
+	text, err := key.decrypt(stored)
+	if err != nil || json.Unmarshal([]byte(text), &token) != nil {
+		return time.Time{}, nil
+	}
 	parts := strings.Split(token.ID, ".")
-	if err != nil || len(parts) != 3 {
-		return nil
+	if len(parts) != 3 {
+		return token.Expiry, nil
 	}
-	var claims map[string]json.RawMessage
 	payload := base64.NewDecoder(base64.RawURLEncoding, strings.NewReader(parts[1]))
 	if err := json.NewDecoder(payload).Decode(&claims); err != nil {
-		return nil
+		return token.Expiry, nil
 	}
+	var idExpiry jwt.NumericDate
+	if token.Expiry.IsZero() && json.Unmarshal(claims["exp"], &idExpiry) == nil { // a provider need not send expires_in
+		return idExpiry.Time(), claims
+	}
+	return token.Expiry, claims
+}
+
+// groupsOf returns the groups in the claims of an ID token, or nil if it has none.
+func (d *Dump) groupsOf(claims map[string]json.RawMessage) (groups []string) {
 	var listed jwt.Audience // a string or a list of strings
 	if err := json.Unmarshal(claims[d.settings["oidc_groups_claim"]], &listed); err != nil {
 		return nil

@@ -13,6 +13,7 @@ import (
 	"strings"
 	"testing"
 	"testing/iotest"
+	"time"
 
 	"golang.org/x/text/encoding/unicode"
 )
@@ -40,7 +41,7 @@ func credentialsOf(t *testing.T, dump, keyFile string) (*Credentials, error) {
 	if err != nil {
 		return nil, err
 	}
-	return d.Credentials(key, "")
+	return d.Credentials(key, "", time.Date(2026, 12, 1, 0, 0, 0, 0, time.UTC))
 }
 
 // describe returns one line for each credential of a dump.
@@ -93,11 +94,19 @@ func TestCredentials(t *testing.T) {
 		"CLI secret":            {oidc, key, "user:oona@example.com false 0 Chosen-Cli-Secret1oona [Platform Team", "password oona"},
 		"CLI secret, no key":    {oidc, "", "cli-secret oona user:oona@example.com false 0  []", "oscar"},
 		"damaged CLI secret":    {replace(oidc, "<enc-v1>7Ybl", "<enc-v1>!"), key, "cli-secret oona", "Chosen"},
+		"damaged token":         {replace(oidc, "<enc-v1>FUuu", "<enc-v1>!"), key, "oona@example.com false -62135596800", "Platform"},
 		"group filter":          {replace(oidc, `skip_audit.*`, "oidc_group_filter\t^dev"), key, "[developers]", "Platform"},
 	} {
 		if got := describe(t, c.dump, c.key); !strings.Contains(got, c.want) || strings.Contains(got, c.not) {
 			t.Errorf("%s: want %q and not %q in:\n%s", name, c.want, c.not, got)
 		}
+	}
+}
+
+func TestCLISecretsWithoutKnownGroupsAreListed(t *testing.T) {
+	c, err := credentialsOf(t, replace(fixture(t, "oidc.sql"), "oidc_groups_claim\t.*", "oidc_groups_claim\troles"), fixture(t, "secretkey"))
+	if err != nil || !slices.Contains(c.WithoutGroups, "oona") {
+		t.Errorf("got %+v, %v", c, err)
 	}
 }
 

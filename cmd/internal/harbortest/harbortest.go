@@ -1,6 +1,7 @@
-// Package harbortest replays responses that were recorded from the API of Harbor 2.16, filled with test data.
+// Package harbortest replays responses that were recorded from the API of Harbor, filled with test data.
 //
-// The recording main has local users and all kinds of objects. ldap and oidc have users and groups of those providers. To add
+// Three recordings are of Harbor 2.16: main has local users and all kinds of objects, and ldap and oidc have users and groups of
+// those providers. Their /systeminfo and /users/ID were written by hand. v2.7 is of Harbor 2.7.4 with LDAP groups. To add
 // the responses that a recording lacks, run one package's tests with HARBOR_RECORD_main, or another name, set to the URL of that Harbor.
 package harbortest
 
@@ -169,7 +170,7 @@ func (s *Server) record(request string) error {
 	}
 	defer resp.Body.Close()
 	body, err := io.ReadAll(resp.Body)
-	if err != nil || resp.StatusCode != http.StatusOK {
+	if err != nil || (resp.StatusCode != http.StatusOK && resp.StatusCode != http.StatusInternalServerError) {
 		return fmt.Errorf("record %s: %s: %s", request, resp.Status, body)
 	}
 	var line bytes.Buffer
