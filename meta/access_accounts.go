@@ -48,6 +48,8 @@ const (
 	maxGroups = 2000
 	// maxAccountID limits an account's external ID, in bytes.
 	maxAccountID = 1024
+	// DNPrefix starts the ID of an LDAP entry that has only its DN as an ID. A later entry can have the same DN.
+	DNPrefix = "dn:"
 )
 
 // Elsewhere returns KIND_UNSUPPORTED until the cluster version supports external identity providers.
@@ -114,8 +116,7 @@ func checkAccountUnchanged(subject string, row *metav1.Account, seen uint64) err
 	return conflict(metav1.Noun_NOUN_SECRET, "%s: changed concurrently", subject)
 }
 
-// noteAccount creates or updates an account. An LDAP directory may reassign a name to another entry, because its admins
-// choose the names. An OIDC issuer may not, because users may be able to choose their own.
+// noteAccount creates or updates an account.
 func (t accounts) noteAccount(c *metav1.NoteAccount) (*metav1.Result, error) {
 	subject, given := c.GetSubject(), c.GetAccount()
 	if err := CheckAccount(subject, given); err != nil {
@@ -136,20 +137,10 @@ func (t accounts) noteAccount(c *metav1.NoteAccount) (*metav1.Result, error) {
 		Created: t.tx.stamp(),
 		Changed: t.tx.stamp(),
 	}
-	switch {
-	case old == nil:
-	case old.GetSource() == row.GetSource() && old.GetId() == row.GetId():
+	if IsSameUser(old, row) {
 		row.Created, row.LastUsed = old.GetCreated(), old.GetLastUsed()
-	case old.GetSource() == policy.SourceLDAP && row.GetSource() == policy.SourceLDAP:
-		t.dropAccount(subject)
-	case issuerMoved(old, row):
-		former, _, _ := strings.Cut(old.GetId(), "#")
-		return nil, unauthenticated("the name %s came from the issuer %s: "+
-			"if that is the same provider, an admin can add it to people.formerissuers of %s; "+
-			"otherwise `pontoon user delete %[1]s` frees the name", subject, former, old.GetSource())
-	default:
-		return nil, unauthenticated("the name %s belongs to another user, from %s: an admin can free it with `pontoon user delete %[1]s`",
-			subject, old.GetSource())
+	} else if err := t.takeName(subject, old, row); err != nil {
+		return nil, err
 	}
 	if err := t.rename(subject, row); err != nil {
 		return nil, err
@@ -161,6 +152,42 @@ func (t accounts) noteAccount(c *metav1.NoteAccount) (*metav1.Result, error) {
 	}
 	t.tx.event(&metav1.Event{Action: action, Subject: subject})
 	return nil, nil
+}
+
+// IsSameUser reports whether a source's data describes the user of a stored account, which may be nil.
+func IsSameUser(old, next *metav1.Account) bool {
+	if old.GetSource() != next.GetSource() {
+		return false
+	}
+	mayBeReused := old.GetExpired() && strings.HasPrefix(old.GetId(), DNPrefix)
+	return old.GetId() == "" || (old.GetId() == next.GetId() && !mayBeReused)
+}
+
+// takeName frees a name for another user than that of old, which may be nil. An LDAP directory may reassign a name on which nothing
+// depends, because its admins choose the names. An OIDC issuer may not, because users may be able to choose their own.
+func (t accounts) takeName(subject string, old, next *metav1.Account) error {
+	withinLDAP := old.GetSource() == policy.SourceLDAP && next.GetSource() == policy.SourceLDAP
+	switch {
+	case old == nil:
+		return t.tx.access().checkFormerName(subject, next)
+	case withinLDAP && !t.tx.access().NameReserved(subject, t.tx.wall):
+		t.dropAccount(subject)
+		return nil
+	case issuerMoved(old, next) && !withinLDAP:
+		former, _, _ := strings.Cut(old.GetId(), "#")
+		return unauthenticated("the name %s came from the issuer %s: "+
+			"if that is the same provider, an admin can add it to people.formerissuers of %s; "+
+			"otherwise `pontoon user delete %[1]s` frees the name", subject, former, old.GetSource())
+	case t.tracksNames() && old.GetSource() == next.GetSource():
+		return unauthenticated("the name %s belongs to another user, from %s: ask an admin to run `pontoon user confirm NAME` "+
+			"if you are the same person, or `pontoon user delete NAME --remove-roles` if you are not", subject, old.GetSource())
+	case t.tracksNames():
+		return unauthenticated("the name %s belongs to another user, from %s: ask an admin to run `pontoon user move NAME --source %s` "+
+			"if you are the same person, or `pontoon user delete NAME --remove-roles` if you are not",
+			subject, old.GetSource(), next.GetSource())
+	}
+	return unauthenticated("the name %s belongs to another user, from %s: an admin can free it with `pontoon user delete %[1]s`",
+		subject, old.GetSource())
 }
 
 func externalIDKey(a *metav1.Account) []byte {
@@ -183,15 +210,20 @@ func issuerMoved(old, next *metav1.Account) bool {
 	return old.GetSource() == next.GetSource() && found && oldID == nextID
 }
 
-// rename makes subject the only name of an external user. It deletes an account under a former name, with its tokens. It
-// fails if the former name is disabled, so that a user cannot escape that by changing names.
+// rename makes subject the only name of an external user. It deletes an account under a former name, with its tokens. Since
+// version 12, the user keeps all roles and objects. It fails if the former name is disabled, so that a user cannot escape that by
+// changing names.
 func (t accounts) rename(subject string, row *metav1.Account) error {
 	if former, _ := t.tx.access().Holder(row); former != "" && former != subject { // the error is kept in rows.err
 		if t.tx.access().IsDisabled(former) {
 			return unauthenticated("%s is disabled, and %s is the same person", former, subject)
 		}
 		credentials(t).followRename(former, subject)
+		move := movedUser{from: former, to: subject, before: t.tx.account(former), after: row}
 		t.dropAccount(former)
+		if t.tracksNames() {
+			t.moveReferences(move)
+		}
 	}
 	t.tx.putEmpty(addName(externalIDKey(row), subject))
 	return nil
@@ -210,18 +242,38 @@ func (t accounts) forgetAccount(c *metav1.ForgetAccount) (*metav1.Result, error)
 	if err := checkAccountUnchanged(c.GetSubject(), row, c.GetSeen()); err != nil {
 		return nil, err
 	}
-	t.dropAccount(c.GetSubject())
+	if c.GetSeen() != 0 && t.tracksNames() {
+		t.expireAccount(c.GetSubject(), row)
+	} else {
+		t.dropAccount(c.GetSubject())
+	}
 	return nil, nil
 }
 
-// dropAccount deletes an account and its secrets. A disabled name stays disabled, and an htpasswd user of the same name
-// keeps their secrets.
-func (t accounts) dropAccount(subject string) {
+// expireAccount deletes the tokens of a user who has left the directory. The account stays while it reserves the name.
+func (t accounts) expireAccount(subject string, row *metav1.Account) {
+	t.dropExternalSecrets(subject)
+	if !t.tx.access().NameReserved(subject, t.tx.wall) {
+		t.dropAccount(subject)
+		return
+	}
+	row.Expired = true
+	t.tx.put(nameKey(nil, rangeAccount, subject), row)
+	t.tx.event(&metav1.Event{Action: metav1.Action_ACTION_CHANGE_ACCOUNT, Subject: subject})
+}
+
+// dropExternalSecrets deletes the secrets of an account. An htpasswd user of the same name keeps their secrets.
+func (t accounts) dropExternalSecrets(subject string) {
 	for _, s := range t.secretsOf(subject) {
 		if s.GetSource() != "" {
 			t.tx.del(secretKey(nil, subject, s.ID))
 		}
 	}
+}
+
+// dropAccount deletes an account and its secrets. A disabled name stays disabled.
+func (t accounts) dropAccount(subject string) {
+	t.dropExternalSecrets(subject)
 	t.tx.del(addName(externalIDKey(t.tx.account(subject)), subject))
 	t.tx.del(nameKey(nil, rangeAccount, subject))
 	t.tx.event(&metav1.Event{Action: metav1.Action_ACTION_FORGET_ACCOUNT, Subject: subject})

@@ -265,9 +265,12 @@ func (r *restorer) copyNewestRanges() {
 		r.version = versionOfRevocations
 	}
 	r.version = max(r.version, optionsVersion(m.rules.Policy()), optionsVersion(m.verdicts)) // a lower version would ignore them
+	if m.system.GetVersion() >= versionOfScaling && newest.hasNamedUsers() {
+		r.version = versionOfScaling // a lower version would not reserve their names
+	}
 	r.rewriteTombstones(newest, m.rules)
 	r.returnRevocations(newest)
-	r.stopRevokedAutomations(newest)
+	r.updateCreators(newest)
 }
 
 // rewriteTombstones prevents a restore from bypassing a tag protection (META-10). Clients have seen the tags of the

@@ -22,6 +22,7 @@ var features = []feature{
 	sealFeature,
 	// Access control.
 	accessFeature, accountFeature, userFeature, sessionFeature, projectFeature, anomalyFeature, offboardingFeature, credentialFeature,
+	identityFeature,
 	// Declarative configuration.
 	objectFeature,
 	// Other systems.
@@ -58,6 +59,7 @@ const NewestVersion = 12
 //	   revocations and aliases follow a renamed repository; a new cache covers no alias
 //	   the issuers of links and of the logins of remotes; restores keep mirrors and webhooks revoked
 //	   security settings for standbys, which a failover keeps; webhooks behind an HTTP proxy
+//	   user names are reserved, and roles and objects follow a renamed user
 const (
 	versionOfStart        = 1
 	versionOfRaises       = 2

@@ -213,7 +213,7 @@ func (a Access) importObstacle(subject string, old *metav1.Credential, c *metav1
 func (a Access) accountObstacle(subject string, old *metav1.Credential, given *metav1.Account) string {
 	switch holder, _ := a.Holder(given); { // the error is kept in rows.err
 	case holder == subject:
-	case holder != "" || a.Account(subject) != nil || a.r.user(subject) != nil:
+	case holder != "" || a.Account(subject) != nil || a.r.user(subject) != nil || a.RenamedTo(subject) != "":
 		return subject + " belongs to another user, and an import never takes over an account"
 	case old != nil:
 		return subject + " was deleted in this registry"

@@ -216,6 +216,7 @@ func (t accounts) removeRoles(c *metav1.RemoveRoles) (*metav1.Result, error) {
 	}
 	t.stopAutomationsOf(subject)
 	t.tx.leaveProjects(subject)
+	t.endPeriod(subject, &metav1.NamePeriod{})
 	t.tx.del(nameKey(nil, rangePersonalProject, subject))
 	if t.tx.rules.Names(subject) {
 		t.commitPolicy(policy.WithoutUser(t.tx.rules.Policy(), subject))

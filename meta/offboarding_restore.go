@@ -62,18 +62,35 @@ func (r *rows) revokedAfter(index uint64, x Automation) (revoked bool) {
 	return revoked
 }
 
-// stopRevokedAutomations stops the restored mirrors and webhooks whose creators were revoked after the restored point.
-func (r *restorer) stopRevokedAutomations(newest *rows) {
+// updateCreators applies to the restored mirrors and webhooks what has happened to their creators since the restored point.
+func (r *restorer) updateCreators(newest *rows) {
 	for _, m := range r.mirrorsUnder("") {
-		if m.GetMaker() != nil && newest.revokedAfter(r.from, r.mirrorAutomation(m)) {
-			m.Maker.Gone = true
+		if m.GetMaker() != nil && r.updateCreator(newest, r.mirrorAutomation(m)) {
 			r.put(nameKey(nil, rangeMirror, m.GetName()), m)
 		}
 	}
 	for _, w := range r.webhooksUnder("") {
-		if w.GetMaker() != nil && newest.revokedAfter(r.from, webhookAutomation(w)) {
-			w.Maker.Gone = true
+		if w.GetMaker() != nil && r.updateCreator(newest, webhookAutomation(w)) {
 			r.put(nameKey(nil, rangeWebhook, w.GetName()), w)
 		}
 	}
+}
+
+// updateCreator follows a creator who has moved, and stops the object if the creator was revoked under any name. It reports whether
+// it has changed x.Creator.
+func (r *restorer) updateCreator(newest *rows, x Automation) bool {
+	from, to := x.Creator.GetSubject(), ""
+	revoked := newest.revokedAfter(r.from, x)
+	for _, period := range newest.periodsOfUser(from, r.from+1) {
+		if next := period.GetNextSubject(); next != "" {
+			renamed := x
+			to, renamed.Creator = next, &metav1.WebhookMaker{Subject: next}
+			revoked = revoked || newest.revokedAfter(period.GetEnded().GetIndex(), renamed)
+		}
+	}
+	if to != "" {
+		movedUser{from: from, to: to, before: r.account(from), after: newest.account(to)}.updateCreator(x.Creator)
+	}
+	x.Creator.Gone = x.Creator.GetGone() || revoked
+	return revoked || to != ""
 }

@@ -47,7 +47,7 @@ var (
 		rangeScanners, rangeScrub, rangeScrubFinding, rangeSearchBackfill, rangeSearchTerms, rangeSecret, rangeServed, rangeSession,
 		rangeSessionExpiry, rangeSettingSource, rangeShare, rangeStoreRoles, rangeSuperseded, rangeSystem, rangeTicketAttempts,
 		rangeTokenExchange, rangeTrimmed, rangeUnverified, rangeUsage, rangeUser, rangeVerdictPolicy, rangeWebhook, rangeWitness,
-		rangeCredential, rangeCredentialLogin, rangeCredentialName,
+		rangeCredential, rangeCredentialLogin, rangeCredentialName, rangeNamePeriod,
 	}
 )
 

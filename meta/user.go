@@ -155,11 +155,23 @@ func (t localUsers) checkNameFree(subject string) error {
 	case account != nil:
 		return conflict(metav1.Noun_NOUN_SECRET, "%s: belongs to a user from %s: choose another name, or delete that user first",
 			subject, account.GetSource())
+	case t.tx.access().RenamedTo(subject) != "":
+		return conflict(metav1.Noun_NOUN_SECRET, "%s: is reserved, because another user had this name before a rename: "+
+			"choose another name, or free it with `pontoon user delete NAME --remove-roles`", subject)
 	case slices.ContainsFunc(accounts(t).secretsOf(subject), SecretItem.Password):
 		return conflict(metav1.Noun_NOUN_SECRET, "%s: has logged in with the htpasswd file of a node: import that file, "+
 			"or disable and enable the user to end those logins", subject)
 	}
 	return nil
+}
+
+// clearName ends what a user who was removed from an htpasswd file may have left behind. Roles stay, because admins grant them in
+// advance.
+func (t localUsers) clearName(subject string) {
+	for _, s := range accounts(t).secretsOf(subject) {
+		accounts(t).dropSecret(s)
+	}
+	accounts(t).stopAutomationsOf(subject)
 }
 
 func (t localUsers) create(c *metav1.CreateUser) (*metav1.Result, error) {
@@ -170,11 +182,7 @@ func (t localUsers) create(c *metav1.CreateUser) (*metav1.Result, error) {
 	if err := cmp.Or(t.checkNameFree(subject), accounts(t).checkEnabled(subject)); err != nil {
 		return nil, err
 	}
-	// A user who was removed from an htpasswd file may have left these behind. Roles stay, because admins grant them in advance.
-	for _, s := range accounts(t).secretsOf(subject) {
-		accounts(t).dropSecret(s)
-	}
-	accounts(t).stopAutomationsOf(subject)
+	t.clearName(subject)
 	row := &metav1.User{
 		FullName: c.GetFullName(), Email: c.GetEmail(), Created: t.tx.stamp(), Generation: t.tx.user(subject).GetGeneration(),
 	}
@@ -236,16 +244,21 @@ func (t localUsers) update(c *metav1.UpdateUser) (*metav1.Result, error) {
 
 func (t localUsers) delete(c *metav1.DeleteUser) (*metav1.Result, error) {
 	subject := c.GetSubject()
-	row, err := t.load(subject)
-	if err != nil {
+	if _, err := t.load(subject); err != nil {
 		return nil, err
 	}
 	accounts(t).purgeSubject(subject)
-	t.endLogins(subject, row, "")
-	t.dropLink(subject)
-	t.save(subject, &metav1.User{Deleted: true, Generation: row.GetGeneration()})
+	t.markDeleted(subject)
 	t.event(metav1.Action_ACTION_DELETE_USER, subject)
 	return nil, nil
+}
+
+// markDeleted ends the logins of a local or htpasswd user, and leaves only the row that keeps the name's htpasswd lines ignored.
+func (t localUsers) markDeleted(subject string) {
+	row := &metav1.User{Deleted: true, Generation: t.tx.user(subject).GetGeneration()}
+	t.endLogins(subject, row, "")
+	t.dropLink(subject)
+	t.save(subject, row)
 }
 
 // noteUse records a login with a local user's password. It does nothing for other subjects.

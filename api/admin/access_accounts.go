@@ -109,6 +109,7 @@ func (a accounts) knownSubjectsAfter(after string, n int) []string {
 	return slices.Concat(
 		users,
 		a.state.AccountsAfter(after, n),
+		a.state.FormerNamesAfter(after, n),
 		principalsOf(a.rules.Policy()),
 		a.state.SubjectsWithSecrets(after, n),
 		slices.Collect(maps.Keys(a.disabled)),

@@ -31,13 +31,28 @@ func (a accounts) unknownUserWarnings(subject string) []string {
 	if !a.isUnknownUser(subject) {
 		return nil
 	}
-	return []string{subject + " " + a.unknownUserText() + ": " + cmp.Or(a.caseHint(subject), "is the name right?")}
+	warning := subject + " " + a.unknownUserText() + ": " + cmp.Or(a.caseHint(subject), "is the name right?")
+	if latest, deleted := a.state.FormerUser(subject); latest != "" && !deleted {
+		warning = subject + " has no user, because the last one is now " + latest
+	}
+	return []string{warning}
+}
+
+// formerNameWarnings returns a warning if a principal that gets a role is the name of a user who was renamed or deleted.
+func (a accounts) formerNameWarnings(principal string) []string {
+	switch latest, deleted := a.state.FormerUser(principal); {
+	case deleted:
+		return []string{"the user who had the name " + principal + " was deleted: unless you mean a new user of this name, remove it"}
+	case latest != "" && latest != principal:
+		return []string{"the user who had the name " + principal + " is now " + latest + ": if you mean that user, replace the name"}
+	}
+	return nil
 }
 
 // caseHint returns a hint if an unknown user's name differs from a known user's only in case, and otherwise "". Show it
 // only to callers who may see that subject's secrets.
 func (a accounts) caseHint(subject string) string {
-	if !a.isUnknownUser(subject) {
+	if !a.isUnknownUser(subject) || a.state.RenamedTo(subject) != "" {
 		return ""
 	}
 	return caseHintAmong(slices.Concat(a.state.Accounts(), a.subjects()), subject)
@@ -77,7 +92,7 @@ func (a accounts) trustAuthors(robot *metav1.Robot) (names []string) {
 		}
 		if a.authors[since] == "" {
 			then, _ := a.state.Policy(since) // the revision may be gone, and the View retains a storage error
-			a.authors[since] = cmp.Or(then.GetApplied().GetActor(), fmt.Sprint("revision ", since))
+			a.authors[since] = cmp.Or(a.state.ActorNow(then.GetApplied()), fmt.Sprint("revision ", since))
 		}
 		names = append(names, a.authors[since])
 	}

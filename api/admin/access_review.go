@@ -57,6 +57,9 @@ func (r policyReview) warnings(removeInitial string) []string {
 	}
 	report("groups that are defined here, and have more members from an identity provider",
 		r.accounts.addExternalMembers(members, principals))
+	for _, added := range filter(principals, func(word string) bool { return !r.before.Names(word) }) {
+		out = append(out, r.accounts.formerNameWarnings(added)...)
+	}
 	report("login methods that this node does not have", filter(principals, r.accounts.isUnknownSource))
 	report(unknownUsers, filter(principals, r.accounts.isUnknownUser))
 	report(undefined, filter(principals, func(word string) bool {

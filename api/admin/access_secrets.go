@@ -217,6 +217,9 @@ func (a *accessService) reviewEnabling(v callerView, user string) ([]string, err
 
 // checkKnownUser rejects an unknown user. verb, unless empty, is the robot command to suggest if a robot has the name.
 func (a accounts) checkKnownUser(user, verb string) error {
+	if now := a.state.RenamedTo(user); now != "" && verb == "disable" {
+		return meta.Refuse(metav1.Kind_KIND_UNKNOWN, metav1.Noun_NOUN_SECRET, "%s was renamed: disable %s instead", user, now)
+	}
 	if a.isKnown(user) {
 		return nil
 	}

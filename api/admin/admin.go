@@ -108,6 +108,10 @@ type Config struct {
 	HtpasswdUsers func() []string
 	// LocalUsers is nil if the node has no logins of its own.
 	LocalUsers LocalUsers
+	// LocalLoginsDisabled is auth.local.disabled.
+	LocalLoginsDisabled bool
+	// Identities is nil if the node has no logins of its own.
+	Identities Identities
 	// Elsewhere describes the external identity providers. Nil means that there are none.
 	Elsewhere Elsewhere
 	// Providers looks up users and groups at those providers. If nil, ProviderService is unimplemented.

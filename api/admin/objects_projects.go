@@ -198,6 +198,9 @@ func (s projectService) writeMembers(_ context.Context, p *objectPlan) error {
 			return err
 		}
 		p.warn(holders...)
+		if c.stored == nil {
+			p.warn(known.formerNameWarnings(subject)...)
+		}
 		if _, checked := unknown[subject]; !checked {
 			unknown[subject] = !known.matchesLogin(p.view.rules(), subject)
 		}

@@ -97,7 +97,7 @@ func (d departure) robotCredentials() (out []dependent, err error) {
 	}
 	for _, robot := range known.secretOwners(policy.KindRobot, "", math.MaxInt) {
 		for _, s := range known.validSecrets(robot) {
-			creator := s.GetCreated().GetActor()
+			creator := d.Access().ActorNow(s.GetCreated())
 			if d.rules().Robot(robot) != nil && (d.leaves(creator) || d.leaves(s.GetSuccessor())) {
 				add(robot, dependentSecret, s.ID, cmp.Or(s.GetSuccessor(), creator), d.rules().Owner(robot), nil)
 			}
@@ -159,7 +159,7 @@ func (d departure) userCredentials() (out []dependent, err error) {
 // leavingActor returns the first actor of the changes that leaves, or "" if none does.
 func (d departure) leavingActor(changes ...*metav1.Stamp) string {
 	for _, change := range changes {
-		if actor := change.GetActor(); d.leaves(actor) {
+		if actor := d.Access().ActorNow(change); d.leaves(actor) {
 			return actor
 		}
 	}

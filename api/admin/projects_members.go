@@ -132,7 +132,9 @@ func (v callerView) secretHolderWarnings(project, principal string) ([]string, e
 
 // memberWarnings reports a new member that matches nobody.
 func (a accounts) memberWarnings(rules *policy.Rules, principal string) []string {
-	switch {
+	switch former := a.formerNameWarnings(principal); {
+	case former != nil && !rules.Names(principal):
+		return former
 	case a.matchesLogin(rules, principal):
 		return nil
 	case a.state.IsDisabled(principal):

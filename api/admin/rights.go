@@ -35,6 +35,7 @@ func newServices(c Config) []service {
 		serve(adminv1connect.NewDoctorServiceHandler)(cmp.Or[Doctor](c.Doctor, adminv1connect.UnimplementedDoctorServiceHandler{})),
 		serve(adminv1connect.NewFeedServiceHandler)(newFeedService(c, history.throttleIfLong)),
 		serve(adminv1connect.NewHistoryServiceHandler)(history),
+		serve(adminv1connect.NewIdentityServiceHandler)(identityService{newAccessService(c), c.Identities}),
 		serve(adminv1connect.NewJoinTokenServiceHandler)(joinTokenService{c.Ledger, c.NewJoinToken}),
 		serve(adminv1connect.NewLockServiceHandler)(&lockService{c.Ledger}),
 		serve(adminv1connect.NewMemberServiceHandler)(&memberService{c.Members, c.Membership, c.Ledger}),
@@ -82,8 +83,8 @@ func newServices(c Config) []service {
 		serve(adminv1connect.NewTagBatchServiceHandler)(tagBatchService{&repositoryService{history, images, c.ReadOnly}, c.Audit}),
 		serve(adminv1connect.NewTrustServiceHandler)(&trustService{c.Trust}),
 		serve(adminv1connect.NewUsageServiceHandler)(usageService{c.Ledger}),
-		serve(adminv1connect.NewUserServiceHandler)(userService{c.Ledger, c.LocalUsers}),
-		serve(adminv1connect.NewCredentialServiceHandler)(credentialService{userService{c.Ledger, c.LocalUsers}}),
+		serve(adminv1connect.NewUserServiceHandler)(userService{c.Ledger, c.LocalUsers, c.LocalLoginsDisabled}),
+		serve(adminv1connect.NewCredentialServiceHandler)(credentialService{userService{ledger: c.Ledger, local: c.LocalUsers}}),
 		serve(adminv1connect.NewVerdictServiceHandler)(newVerdictService(c, history)),
 		serve(adminv1connect.NewProjectPolicyServiceHandler)(newProjectPolicyService(c, history)),
 		serve(adminv1connect.NewWebhookServiceHandler)(newWebhookService(c)),
@@ -249,6 +250,9 @@ var methods = map[string]method{
 	adminv1connect.QuotaServiceSetQuotaProcedure:   onCluster(policy.Administer).auditEvent(metav1.Action_ACTION_SET_QUOTA),
 
 	adminv1connect.UsageServiceGetUsageProcedure: onNamed(policy.List),
+
+	adminv1connect.IdentityServiceConfirmUsersProcedure: onCluster(policy.Administer).auditEvent(metav1.Action_ACTION_CONFIRM_ACCOUNT),
+	adminv1connect.IdentityServiceMoveUsersProcedure:    onCluster(policy.Administer).auditEvent(metav1.Action_ACTION_MOVE_USER),
 
 	adminv1connect.UserServiceCreateUserProcedure:    onCluster(policy.Administer).auditEvent(metav1.Action_ACTION_CREATE_USER),
 	adminv1connect.UserServiceUpdateUserProcedure:    onCluster(policy.Administer).auditEvent(metav1.Action_ACTION_UPDATE_USER),

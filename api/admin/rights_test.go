@@ -88,6 +88,7 @@ func (f *accessFixture) serve(change func(*Config)) {
 	c.Remotes = fakeRemotes{}
 	c.Mirrors = noMirrors{}
 	c.LocalUsers = plainUsers{}
+	c.Identities = listedDirectory{}
 	c.Packages, c.Providers = noPackages{}, emptyDirectory{}
 	c.Store = func(context.Context, *metav1.Blob) (io.ReadCloser, error) { return nil, os.ErrNotExist }
 	c.Storage, c.Protection = idleStorage{}, idleStorage{}

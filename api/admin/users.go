@@ -36,17 +36,21 @@ type LocalUsers interface {
 	CanDecrypt(sealed []byte) bool
 }
 
+var errNoLogins = meta.Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_SECRET,
+	"this node has no logins of its own: set `auth: local` in the configuration of every node, and restart the nodes")
+
 // userService implements UserService.
 type userService struct {
 	ledger meta.Ledger
 	local  LocalUsers
+	// disabled is Config.LocalLoginsDisabled.
+	disabled bool
 }
 
 // view is like viewAsCaller, but also fails if the cluster cannot have local users.
 func (s userService) view(ctx context.Context, fn func(callerView) error) error {
 	if s.local == nil {
-		return meta.Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_SECRET,
-			"this node has no logins of its own: set `auth: local` in the configuration of every node, and restart the nodes")
+		return errNoLogins
 	}
 	return viewAsCaller(ctx, s.ledger, policy.Everything, func(v callerView) error {
 		if err := v.Access().LocalUsers(); err != nil {
@@ -139,6 +143,9 @@ func (v callerView) localRuleWarnings() (out []string) {
 // loginWarnings describes what would prevent a login with the right password. It is called after a change, so it ignores an
 // error: the caller must still get the link.
 func (s userService) loginWarnings(ctx context.Context, subject string) (out []string) {
+	if s.disabled {
+		out = append(out, "local users cannot log in at this node until you remove the setting auth.local.disabled and restart it")
+	}
 	_ = s.view(ctx, func(v callerView) error {
 		name := suggest.ShellWord(strings.TrimPrefix(subject, policy.KindUser))
 		disabled, err := v.Access().Disabled()

@@ -86,6 +86,9 @@ func (a accounts) describeUser(subject string, groups []string) *adminv1.User {
 		Tokens:     int32(len(a.validSecrets(subject))),
 		LastUsed:   timestampOf(max(a.secretsOf(subject).lastUsed, account.GetLastUsed(), local.GetLastUsed())),
 		Local:      describeLocalUser(a.state, a.local, subject),
+
+		RenamedTo:   strings.TrimPrefix(a.state.RenamedTo(subject), policy.KindUser),
+		AwaitsLogin: account != nil && account.GetId() == "",
 	}
 }
 

@@ -33,11 +33,12 @@ func (a *Authenticator) providers() []Provider {
 // checkSource rejects a user whose provider is not configured on this node, or whose name belongs to another source
 // (AUTH-10).
 func (a *Authenticator) checkSource(access meta.Access, name, source string) error {
+	const moveAdvice = ": if you are that user, ask an admin to run `pontoon user move NAME --source %[2]s`"
 	if access.User(policy.KindUser+name) != nil {
-		return unauthenticated("the name %s belongs to a local user, so %s cannot use it", name, source)
+		return unauthenticated("the name %s belongs to a local user, so %s cannot use it"+moveAdvice, name, source)
 	}
 	if a.inHtpasswd(access, name) {
-		return unauthenticated("the name %s belongs to a user of the htpasswd file, so %s cannot use it", name, source)
+		return unauthenticated("the name %s belongs to a user of the htpasswd file, so %s cannot use it"+moveAdvice, name, source)
 	}
 	if !slices.Contains(a.Sources(), source) {
 		return unauthenticated("%s%s logged in through %s, which is not in this node's configuration", policy.KindUser, name, source)

@@ -69,6 +69,8 @@ type Config struct {
 	Sealer Sealer
 	// RequireTOTP selects the local users who must have a second factor (auth.local.requiretotp). The default is TOTPForNone.
 	RequireTOTP string
+	// LocalDisabled rejects every login of a local user (auth.local.disabled).
+	LocalDisabled bool
 	// Host is the registry's external URL (http.host), used for the token realm. The default is the request's host.
 	Host string
 	// TokenLifetime is the lifetime of a registry token (access.tokenlifetime), from 1 minute to 24 hours. The default is

@@ -80,7 +80,7 @@ func (a *Authenticator) verifyInDirectory(r *http.Request, username, password st
 		return Person{}, err
 	}
 	p, cached := d.valid.get(c)
-	if !cached {
+	if !cached || !a.hasAccount(p) {
 		// Concurrent logins share the result, so the first one's cancellation must not end the bind.
 		found, err, _ := d.flight.Do(string(c[:]), func() (any, error) {
 			return a.bind(context.WithoutCancel(r.Context()), in, bindRequest{username, password, a.network(r), c})
@@ -92,6 +92,30 @@ func (a *Authenticator) verifyInDirectory(r *http.Request, username, password st
 	}
 	a.users.throttle.refund(at)
 	return p, nil
+}
+
+// hasAccount reports whether a cached login still matches its account, which a rename or an admin may have changed.
+func (a *Authenticator) hasAccount(p Person) (has bool) {
+	_ = a.viewLocal(func(v *meta.View) error { // bind reports an unreadable state
+		has = v.Access().Account(policy.KindUser+p.Name).GetId() == p.ID
+		return nil
+	})
+	return has
+}
+
+// DirectoryAccount returns the account that the LDAP directory has for a name now. The error is KIND_UNKNOWN if no entry has exactly
+// that name. The node must have a directory.
+func (a *Authenticator) DirectoryAccount(ctx context.Context, name string) (*metav1.Account, error) {
+	p, err := a.cfg.Elsewhere.Directory.Lookup(ctx, name)
+	switch {
+	case errors.Is(err, ErrUnavailable):
+		return nil, providerError(err)
+	case err != nil:
+		return nil, meta.Refuse(metav1.Kind_KIND_UNKNOWN, metav1.Noun_NOUN_SECRET, "%v", err)
+	case p.Name != name:
+		return nil, meta.Refuse(metav1.Kind_KIND_UNKNOWN, metav1.Noun_NOUN_SECRET, "the directory spells the name %s", p.Name)
+	}
+	return accountOf(policy.SourceLDAP, p), nil
 }
 
 // bind authenticates against the LDAP directory and records account changes in the metadata.

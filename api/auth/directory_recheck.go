@@ -14,9 +14,12 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// forgetAfter is how long the account of an absent user is kept. Its tokens work again if the same entry returns within
-// that time.
+// forgetAfter is how long the tokens of an absent user are kept. They work again if the same entry returns within that time.
+// The account stays for as long as it reserves the name.
 const forgetAfter = 24 * time.Hour
+
+// maxNamesShown limits the user names in one message.
+const maxNamesShown = 10
 
 // Recheck periodically looks up all LDAP accounts until ctx is done, so that users who have left lose their access. It
 // runs on the leader and always returns nil.
@@ -53,6 +56,8 @@ type recheckRound struct {
 	updates, losses []*metav1.Command
 	// present counts the accounts that were not absent before. lost counts those of them that are in losses.
 	present, lost int
+	// reassigned holds the reserved names that the directory has given to other entries.
+	reassigned []string
 }
 
 // recheck runs one round. If most accounts have disappeared or lost all their groups, it applies none of those changes,
@@ -71,7 +76,10 @@ func (a *Authenticator) recheck(ctx context.Context) (err error) {
 		round.losses = nil
 		err = fmt.Errorf("%d of %d accounts are missing from the directory or from all their groups, "+
 			"which suggests a configuration error: "+
-			"check auth.ldap, or run `pontoon user delete` for users who have left", round.lost, round.present)
+			"check auth.ldap, run `pontoon user confirm --all-from ldap` if the directory was rebuilt, "+
+			"or run `pontoon user delete` for users who have left", round.lost, round.present)
+	} else if len(round.reassigned) > 0 {
+		err = errors.Join(reassignedError(round.reassigned), err)
 	}
 	for _, c := range append(round.losses, round.updates...) {
 		health.Progress(ctx)
@@ -82,6 +90,22 @@ func (a *Authenticator) recheck(ctx context.Context) (err error) {
 		}
 	}
 	return err
+}
+
+func reassignedError(names []string) error {
+	shown := names[:min(len(names), maxNamesShown)]
+	return fmt.Errorf("new directory entries cannot log in, because their names are reserved for former entries (%d, including %s): "+
+		"run `pontoon user confirm NAME` for the same person, or `pontoon user delete NAME --remove-roles` for another",
+		len(names), strings.Join(shown, ", "))
+}
+
+// isReserved reports whether anything depends on the name of an account.
+func (a *Authenticator) isReserved(subject string) (reserved bool) {
+	_ = a.viewLocal(func(v *meta.View) error { // the next read of the round reports an unreadable state
+		reserved = v.Access().NameReserved(subject, time.Now().UnixNano())
+		return nil
+	})
+	return reserved
 }
 
 func (a *Authenticator) recheckAccount(ctx context.Context, subject string, round *recheckRound) error {
@@ -101,7 +125,12 @@ func (a *Authenticator) recheckAccount(ctx context.Context, subject string, roun
 		return fmt.Errorf("look up %s: %w", subject, err)
 	}
 	current := accountOf(policy.SourceLDAP, p)
-	if err != nil || p.Name != name || p.ID != previous.GetId() {
+	found := err == nil && p.Name == name
+	reassigned := found && !meta.IsSameUser(previous, current)
+	if reassigned && a.isReserved(subject) {
+		round.reassigned = append(round.reassigned, name)
+	}
+	if !found || reassigned {
 		current = &metav1.Account{Source: policy.SourceLDAP, Id: previous.GetId(), Absent: true}
 	}
 	if !previous.GetAbsent() {
@@ -110,6 +139,7 @@ func (a *Authenticator) recheckAccount(ctx context.Context, subject string, roun
 	note := &metav1.NoteAccount{Subject: subject, Account: current, Seen: seen.GetIndex()}
 	c := &metav1.Command{Kind: &metav1.Command_NoteAccount{NoteAccount: note}}
 	switch same := meta.SameAccount(previous, current); {
+	case same && previous.GetExpired() && a.isReserved(subject):
 	case same && previous.GetAbsent() && time.Since(time.Unix(0, seen.GetWallTime())) > forgetAfter:
 		c.Kind = &metav1.Command_ForgetAccount{ForgetAccount: &metav1.ForgetAccount{Subject: subject, Seen: seen.GetIndex()}}
 		round.losses = append(round.losses, c)

@@ -21,6 +21,8 @@ const maxRehashes = 1000
 var (
 	errTokenRequired = unauthenticated("this user has a second factor, so the password does not work here: " +
 		"use a personal token as the password. Create one in the web console, or run `pontoon login`")
+	errLocalDisabled = unauthenticated("logins of local users are turned off (auth.local.disabled): " +
+		"ask an admin to move your user to the identity provider with `pontoon user move`")
 	errNotLocal = badRequest("this is not a local user: use `docker login`, and change the password where it is managed")
 )
 
@@ -159,6 +161,8 @@ func (a *Authenticator) checkLocalUser(access meta.Access, l *login) error {
 	switch enrolled := l.user.GetTotp() != nil; {
 	case l.user == nil:
 		return unauthenticated("%s was deleted", l.Subject)
+	case a.cfg.LocalDisabled:
+		return errLocalDisabled
 	case l.firstFactorOnly:
 	case enrolled && presentsPassword:
 		return errTokenRequired
@@ -216,6 +220,8 @@ func (a *Authenticator) checkSelfService(r *http.Request) error {
 	switch {
 	case !a.supportsLocal():
 		return errNoLocalUsers
+	case a.cfg.LocalDisabled:
+		return errLocalDisabled
 	case a.cfg.Standby:
 		return meta.Refuse(metav1.Kind_KIND_UNSUPPORTED, metav1.Noun_NOUN_FREEZE,
 			"this standby site is read-only: use the primary site, whose passwords and tokens work here too")

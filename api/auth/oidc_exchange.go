@@ -28,7 +28,7 @@ const LoginPath = "/auth/login"
 // Providers is the response to a GET of LoginPath.
 type Providers struct {
 	Providers []Provider `json:"providers"`
-	// Local is true if any local user has a password.
+	// Local is true if any local user can log in with a password.
 	Local bool `json:"local,omitempty"`
 }
 
@@ -46,7 +46,7 @@ const maxExpiry = 1 << 33
 func (a *Authenticator) serveLogin(r *http.Request) (any, error) {
 	switch r.Method {
 	case http.MethodGet:
-		return Providers{append([]Provider{}, a.providers()...), len(a.localSchemes()) > 0}, nil
+		return Providers{append([]Provider{}, a.providers()...), len(a.localSchemes()) > 0 && !a.cfg.LocalDisabled}, nil
 	case http.MethodDelete:
 		return struct{}{}, a.revokeExchangedSecret(r)
 	case http.MethodPost:

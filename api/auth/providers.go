@@ -46,7 +46,7 @@ type Person struct {
 }
 
 // ByDN is the ID prefix for an LDAP entry that has no unique ID other than its DN.
-const ByDN = "dn:"
+const ByDN = meta.DNPrefix
 
 // Directory is an LDAP server. Implementations limit the duration of each call.
 type Directory interface {

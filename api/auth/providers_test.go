@@ -235,7 +235,7 @@ func TestUsernameBelongsToOneProvider(t *testing.T) {
 		w.people["carla"] = Person{"carla", "new", []string{"dev"}}
 		d.wantPull(as("carla", "new"), "yes")
 		d.wantPull(bearer, "no longer exists")
-		d.wantPull(as("carla", "c"), "has just ended")
+		d.wantPull(as("carla", "c"), "is wrong")
 	})
 }
 
@@ -352,7 +352,7 @@ func TestRecheckRevokesRemovedUsersButToleratesOutages(t *testing.T) {
 		after(time.Hour, "yes", "3 of 3", func() { clear(w.people) })
 		after(time.Hour, "yes", "2 of 3", func() { w.people["dan"], w.people["fay"] = Person{"dan", "d", nil}, Person{"fay", "f", nil} })
 		after(time.Hour, "DENIED", "nil", func() { w.people["dan"] = Person{"dan", "d", nil} })
-		after(time.Hour, "no longer in the directory", "nil", func() { w.people["dan"] = Person{"dan", "namesake", []string{"dev"}} })
+		after(time.Hour, "no longer in the directory", "including dan", func() { w.people["dan"] = Person{"dan", "namesake", []string{"dev"}} })
 		after(time.Hour, "yes", "nil", func() {})
 		after(time.Hour, "no longer in the directory", "nil", func() { delete(w.people, "dan") })
 		after(forgetAfter, "is wrong", "nil", func() { delete(w.people, "dan") })

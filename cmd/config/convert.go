@@ -62,6 +62,7 @@ func (c *Config) ForAuth(m *metrics.Registry, log *slog.Logger) auth.Config {
 		Realm:             c.Auth.Realm,
 		Path:              c.Auth.Path,
 		RequireTOTP:       c.Auth.RequireTOTP,
+		LocalDisabled:     c.Auth.LocalDisabled,
 		Host:              c.HTTP.Host,
 		TokenLifetime:     c.Access.TokenLifetime,
 		SessionLifetime:   c.Access.SessionLifetime,

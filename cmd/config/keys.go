@@ -90,6 +90,8 @@ func generalKeys(c *Config) []key {
 			into: presenceFlag{},
 			doc:  "The same as `auth: none`: every client has all permissions. Tag protection still applies.",
 		},
+		{path: "auth.local.disabled", into: flag{&c.Auth.LocalDisabled}, def: "false",
+			doc: "Rejects the passwords, links, sessions and tokens of local users. Commands on a node still work without a login."},
 		{path: "auth.local.requiretotp", into: text{&c.Auth.RequireTOTP, oneOf("none", "admins", "all")}, def: "none",
 			doc: "Local users who must have a second factor: none, admins (registry-wide) or all. " +
 				"Their passwords, sessions and tokens are rejected until they have set it up. Use the same value on all nodes."},

@@ -21,6 +21,8 @@ type AuthConfig struct {
 	Token       tokenserver.Config
 	// RequireTOTP is auth.local.requiretotp.
 	RequireTOTP string
+	// LocalDisabled is auth.local.disabled.
+	LocalDisabled bool
 	// methods lists the enabled authentication methods.
 	methods []string
 }
@@ -59,6 +61,9 @@ func (a *AuthConfig) resolve(p *parser) {
 func (c *Config) checkAuth(p *parser) {
 	if c.Auth.Has("htpasswd") && c.Auth.Path == "" {
 		p.problem("auth.htpasswd.path", "is missing: set it to a file created with `htpasswd -Bc FILE USER`")
+	}
+	if c.Auth.LocalDisabled && slices.Equal(c.Auth.methods, []string{"local"}) {
+		p.problem("auth.local.disabled", "leaves no way to log in: also configure auth.ldap or auth.oidc")
 	}
 	if c.Auth.Has("ldap") {
 		p.addKeyedErrors(c.Auth.LDAP.Validate())

@@ -54,6 +54,10 @@ func describeLogin(u *adminv1.User) string {
 		states := map[string]string{"invited": ", link unused", "expired": ", needs a reset", "undecryptable": ", password undecryptable"}
 		factors := map[string]string{"enrolled": ", TOTP", "required": ", must enroll TOTP", "undecryptable": ", TOTP undecryptable"}
 		return "local" + states[u.GetLocal().GetState()] + factors[u.GetLocal().GetSecondFactor()]
+	case u.GetRenamedTo() != "":
+		return "renamed to " + u.GetRenamedTo()
+	case u.GetAwaitsLogin():
+		return u.GetSource() + ", awaits login"
 	case u.GetAbsent():
 		return "gone from " + u.GetSource()
 	}

@@ -35,6 +35,9 @@ func (a *app) writeUser(w io.Writer, u *adminv1.User) {
 	line := func(label, value string) { verb.Say(w, "%-15s%s", label, orDash(value)) }
 	line("user", u.GetName())
 	line("login", describeLogin(u))
+	if u.GetAbsent() || u.GetRenamedTo() != "" {
+		line("", "to give the name to another person, run `pontoon user delete NAME --remove-roles`")
+	}
 	if local := u.GetLocal(); local != nil {
 		factor := local.GetSecondFactor()
 		if local.GetRecoveryCodes() > 0 {

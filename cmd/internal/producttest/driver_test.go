@@ -28,7 +28,7 @@ func allExecutors() executorTable {
 		accessExecutors, contentExecutors, packageExecutors, trashExecutors, secretsExecutors, protectionExecutors,
 		pinExecutors, freezeExecutors, quotaExecutors, retentionExecutors, storageExecutors, reportExecutors,
 		policyExecutors, promotionExecutors, cacheExecutors, mirrorExecutors, applyExecutors, backupExecutors, offboardingExecutors,
-		userExecutors, importedExecutors, renameExecutors, regionExecutors,
+		userExecutors, identityExecutors, importedExecutors, renameExecutors, regionExecutors,
 		webhookExecutors, descriptionExecutors, remoteExecutors, rescanExecutors, minAgeExecutors, backupFileExecutors,
 	} {
 		add(executors)
@@ -88,6 +88,9 @@ func siteConfig(ops []model.Op) site.Config {
 	config.Scanner = uses("set-vulnerability-rule") || uses("rescan")
 	config.Settings["backup.enabled"] = strconv.FormatBool(uses("backup") || uses("expire-backups") || layout != "")
 	config.Settings["console.enabled"] = "true"
+	if uses("sso-login") {
+		config.Issuer = model.Issuer
+	}
 	if uses("add-regions") || layout == model.WithRegions {
 		maps.Copy(config.Settings, regionSettings)
 	}

@@ -63,6 +63,7 @@ func (r *registry) newAdminAPI(mounts map[string]http.Handler) (http.Handler, er
 	if r.cfg.Auth.Login() {
 		c.Users, c.HasUser, c.HtpasswdUsers, c.Elsewhere = r.auth.Users, r.auth.HasUser, r.auth.HtpasswdUsers, r.auth
 		c.Providers = identityResolver{r.providers, r.ledger, r.auth.HasUser}
+		c.Identities, c.LocalLoginsDisabled = r.auth, r.cfg.Auth.LocalDisabled
 		c.LocalUsers = localUsers{r.auth, r.trust, r.cfg.HTTP.TLS.Mode == "issued"}
 	}
 	handler, err := admin.New(c)

@@ -66,7 +66,7 @@ func Features() []Feature {
 		signaturesFeature(), scansFeature(), promotionFeature(), mirrorsFeature(), applyFeature(), backupFeature(),
 		usersFeature(), offboardingFeature(), importedFeature(), renamesFeature(), regionsFeature(),
 		robotRolesFeature(), remotesFeature(), rescansFeature(), minAgeFeature(), backupFilesFeature(), webhooksFeature(),
-		descriptionsFeature(),
+		descriptionsFeature(), identitiesFeature(),
 	}
 }
 

@@ -13,6 +13,7 @@ package site
 
 import (
 	"context"
+	"crypto/ecdsa"
 	"errors"
 	"fmt"
 	"io"
@@ -51,6 +52,8 @@ type Config struct {
 	Settings, PeerSettings map[string]string
 	// Scanner makes the main site use World.Scanner.
 	Scanner bool
+	// Issuer is the name of an OIDC provider for the users of the main site. See World.IDToken.
+	Issuer string
 	// Log receives the logs of both sites. It must be safe for concurrent use. Default: no log.
 	Log io.Writer
 }
@@ -68,6 +71,8 @@ type World struct {
 	peer     *Site
 	services []*http.Server
 	serving  sync.WaitGroup
+
+	issuerKey *ecdsa.PrivateKey
 
 	mu sync.Mutex // guards called
 	// called holds the admin methods that clients have called.
@@ -89,6 +94,11 @@ func Open(ctx context.Context, c Config) (*World, error) {
 	}
 	w.Receiver.URL = w.Serve("receiver.test", &w.Receiver)
 	maps.Copy(settings, c.Settings)
+	if c.Issuer != "" {
+		if settings["auth.oidc"], err = w.createIssuer(c.Issuer); err != nil {
+			return nil, errors.Join(err, w.Close())
+		}
+	}
 	if err := w.writeUsers(); err != nil {
 		return nil, errors.Join(err, w.Close())
 	}

@@ -2556,7 +2556,11 @@ type User struct {
 	// True if the user is no longer in the directory.
 	Absent bool `protobuf:"varint,8,opt,name=absent,proto3" json:"absent,omitempty"`
 	// Set for a local user.
-	Local         *LocalUser `protobuf:"bytes,9,opt,name=local,proto3" json:"local,omitempty"`
+	Local *LocalUser `protobuf:"bytes,9,opt,name=local,proto3" json:"local,omitempty"`
+	// Set for a former name that is reserved: the present name of its user.
+	RenamedTo string `protobuf:"bytes,10,opt,name=renamed_to,json=renamedTo,proto3" json:"renamed_to,omitempty"`
+	// True if an admin has assigned the name to the next person who logs in with it at the source.
+	AwaitsLogin   bool `protobuf:"varint,11,opt,name=awaits_login,json=awaitsLogin,proto3" json:"awaits_login,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2652,6 +2656,20 @@ func (x *User) GetLocal() *LocalUser {
 		return x.Local
 	}
 	return nil
+}
+
+func (x *User) GetRenamedTo() string {
+	if x != nil {
+		return x.RenamedTo
+	}
+	return ""
+}
+
+func (x *User) GetAwaitsLogin() bool {
+	if x != nil {
+		return x.AwaitsLogin
+	}
+	return false
 }
 
 type ForgetUserRequest struct {
@@ -3044,7 +3062,7 @@ const file_pontoon_admin_v1_access_proto_rawDesc = "" +
 	"needsReset\"i\n" +
 	"\x11ListUsersResponse\x12,\n" +
 	"\x05users\x18\x01 \x03(\v2\x16.pontoon.admin.v1.UserR\x05users\x12&\n" +
-	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\"\xa3\x02\n" +
+	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\"\xe5\x02\n" +
 	"\x04User\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1f\n" +
 	"\vin_htpasswd\x18\x02 \x01(\bR\n" +
@@ -3055,7 +3073,11 @@ const file_pontoon_admin_v1_access_proto_rawDesc = "" +
 	"\tlast_used\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\blastUsed\x12\x16\n" +
 	"\x06source\x18\a \x01(\tR\x06source\x12\x16\n" +
 	"\x06absent\x18\b \x01(\bR\x06absent\x121\n" +
-	"\x05local\x18\t \x01(\v2\x1b.pontoon.admin.v1.LocalUserR\x05local\"-\n" +
+	"\x05local\x18\t \x01(\v2\x1b.pontoon.admin.v1.LocalUserR\x05local\x12\x1d\n" +
+	"\n" +
+	"renamed_to\x18\n" +
+	" \x01(\tR\trenamedTo\x12!\n" +
+	"\fawaits_login\x18\v \x01(\bR\vawaitsLogin\"-\n" +
 	"\x11ForgetUserRequest\x12\x18\n" +
 	"\asubject\x18\x01 \x01(\tR\asubject\"0\n" +
 	"\x12ForgetUserResponse\x12\x1a\n" +

@@ -27,7 +27,7 @@ type Account struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// ldap, or the name of an issuer.
 	Source string `protobuf:"bytes,1,opt,name=source,proto3" json:"source,omitempty"`
-	// The user's permanent ID at the source.
+	// The user's permanent ID at the source. Since version 12, it is empty while an admin's decision waits for the next login.
 	Id string `protobuf:"bytes,2,opt,name=id,proto3" json:"id,omitempty"`
 	// Sorted.
 	Groups []string `protobuf:"bytes,3,rep,name=groups,proto3" json:"groups,omitempty"`
@@ -37,7 +37,9 @@ type Account struct {
 	Created *Stamp `protobuf:"bytes,5,opt,name=created,proto3" json:"created,omitempty"`
 	Changed *Stamp `protobuf:"bytes,6,opt,name=changed,proto3" json:"changed,omitempty"`
 	// Wall time of the last login with a password.
-	LastUsed      int64 `protobuf:"varint,7,opt,name=last_used,json=lastUsed,proto3" json:"last_used,omitempty"`
+	LastUsed int64 `protobuf:"varint,7,opt,name=last_used,json=lastUsed,proto3" json:"last_used,omitempty"`
+	// True if an absent user's tokens were deleted, and the row remains only to reserve the name. Since version 12.
+	Expired       bool `protobuf:"varint,8,opt,name=expired,proto3" json:"expired,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -121,6 +123,13 @@ func (x *Account) GetLastUsed() int64 {
 	return 0
 }
 
+func (x *Account) GetExpired() bool {
+	if x != nil {
+		return x.Expired
+	}
+	return false
+}
+
 // NoteAccount records a source's current data about a user.
 type NoteAccount struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
@@ -188,7 +197,7 @@ func (x *NoteAccount) GetSeen() uint64 {
 type ForgetAccount struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Subject string                 `protobuf:"bytes,1,opt,name=subject,proto3" json:"subject,omitempty"`
-	// See NoteAccount.seen.
+	// See NoteAccount.seen. Since version 12, a command that sets it keeps the row of a reserved name.
 	Seen          uint64 `protobuf:"varint,2,opt,name=seen,proto3" json:"seen,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -561,7 +570,7 @@ var File_pontoon_meta_v1_account_proto protoreflect.FileDescriptor
 
 const file_pontoon_meta_v1_account_proto_rawDesc = "" +
 	"\n" +
-	"\x1dpontoon/meta/v1/account.proto\x12\x0fpontoon.meta.v1\x1a\x1cpontoon/meta/v1/access.proto\x1a\x1bpontoon/meta/v1/state.proto\"\xe2\x01\n" +
+	"\x1dpontoon/meta/v1/account.proto\x12\x0fpontoon.meta.v1\x1a\x1cpontoon/meta/v1/access.proto\x1a\x1bpontoon/meta/v1/state.proto\"\xfc\x01\n" +
 	"\aAccount\x12\x16\n" +
 	"\x06source\x18\x01 \x01(\tR\x06source\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\x12\x16\n" +
@@ -569,7 +578,8 @@ const file_pontoon_meta_v1_account_proto_rawDesc = "" +
 	"\x06absent\x18\x04 \x01(\bR\x06absent\x120\n" +
 	"\acreated\x18\x05 \x01(\v2\x16.pontoon.meta.v1.StampR\acreated\x120\n" +
 	"\achanged\x18\x06 \x01(\v2\x16.pontoon.meta.v1.StampR\achanged\x12\x1b\n" +
-	"\tlast_used\x18\a \x01(\x03R\blastUsed\"o\n" +
+	"\tlast_used\x18\a \x01(\x03R\blastUsed\x12\x18\n" +
+	"\aexpired\x18\b \x01(\bR\aexpired\"o\n" +
 	"\vNoteAccount\x12\x18\n" +
 	"\asubject\x18\x01 \x01(\tR\asubject\x122\n" +
 	"\aaccount\x18\x02 \x01(\v2\x18.pontoon.meta.v1.AccountR\aaccount\x12\x12\n" +

@@ -168,6 +168,8 @@ type Command struct {
 	//	*Command_SetPin
 	//	*Command_NoteAccount
 	//	*Command_ForgetAccount
+	//	*Command_ConfirmAccounts
+	//	*Command_MoveUsers
 	//	*Command_TradeToken
 	//	*Command_SwapFailedBinds
 	//	*Command_OpenSession
@@ -904,6 +906,24 @@ func (x *Command) GetForgetAccount() *ForgetAccount {
 	if x != nil {
 		if x, ok := x.Kind.(*Command_ForgetAccount); ok {
 			return x.ForgetAccount
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetConfirmAccounts() *ConfirmAccounts {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_ConfirmAccounts); ok {
+			return x.ConfirmAccounts
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetMoveUsers() *MoveUsers {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_MoveUsers); ok {
+			return x.MoveUsers
 		}
 	}
 	return nil
@@ -1911,6 +1931,14 @@ type Command_ForgetAccount struct {
 	ForgetAccount *ForgetAccount `protobuf:"bytes,131,opt,name=forget_account,json=forgetAccount,proto3,oneof"`
 }
 
+type Command_ConfirmAccounts struct {
+	ConfirmAccounts *ConfirmAccounts `protobuf:"bytes,700,opt,name=confirm_accounts,json=confirmAccounts,proto3,oneof"` // since version 12
+}
+
+type Command_MoveUsers struct {
+	MoveUsers *MoveUsers `protobuf:"bytes,701,opt,name=move_users,json=moveUsers,proto3,oneof"` // since version 12
+}
+
 type Command_TradeToken struct {
 	TradeToken *TradeToken `protobuf:"bytes,132,opt,name=trade_token,json=tradeToken,proto3,oneof"`
 }
@@ -2372,6 +2400,10 @@ func (*Command_SetPin) isCommand_Kind() {}
 func (*Command_NoteAccount) isCommand_Kind() {}
 
 func (*Command_ForgetAccount) isCommand_Kind() {}
+
+func (*Command_ConfirmAccounts) isCommand_Kind() {}
+
+func (*Command_MoveUsers) isCommand_Kind() {}
 
 func (*Command_TradeToken) isCommand_Kind() {}
 
@@ -6551,12 +6583,12 @@ var File_pontoon_meta_v1_command_proto protoreflect.FileDescriptor
 
 const file_pontoon_meta_v1_command_proto_rawDesc = "" +
 	"\n" +
-	"\x1dpontoon/meta/v1/command.proto\x12\x0fpontoon.meta.v1\x1a\x1cpontoon/meta/v1/access.proto\x1a\x1dpontoon/meta/v1/account.proto\x1a\x1apontoon/meta/v1/acme.proto\x1a#pontoon/meta/v1/adopt_content.proto\x1a\x1dpontoon/meta/v1/adopted.proto\x1a\x1dpontoon/meta/v1/anomaly.proto\x1a\x1apontoon/meta/v1/care.proto\x1a pontoon/meta/v1/checkpoint.proto\x1a pontoon/meta/v1/credential.proto\x1a\x19pontoon/meta/v1/day.proto\x1a!pontoon/meta/v1/description.proto\x1a\x1apontoon/meta/v1/join.proto\x1a\x1fpontoon/meta/v1/lifecycle.proto\x1a\x1cpontoon/meta/v1/mirror.proto\x1a#pontoon/meta/v1/mirror_upload.proto\x1a\x1cpontoon/meta/v1/object.proto\x1a!pontoon/meta/v1/offboarding.proto\x1a\x1dpontoon/meta/v1/project.proto\x1a\x1bpontoon/meta/v1/proxy.proto\x1a\x1dpontoon/meta/v1/refusal.proto\x1a\x1cpontoon/meta/v1/region.proto\x1a\x1cpontoon/meta/v1/remote.proto\x1a\x1cpontoon/meta/v1/rename.proto\x1a\x1dpontoon/meta/v1/replica.proto\x1a\"pontoon/meta/v1/scan_request.proto\x1a\x1dpontoon/meta/v1/scanner.proto\x1a\x1bpontoon/meta/v1/scrub.proto\x1a\x1apontoon/meta/v1/seal.proto\x1a\x1dpontoon/meta/v1/session.proto\x1a\x1bpontoon/meta/v1/state.proto\x1a\x1cpontoon/meta/v1/ticket.proto\x1a\x1epontoon/meta/v1/upstream.proto\x1a\x1apontoon/meta/v1/user.proto\x1a\x1dpontoon/meta/v1/verdict.proto\x1a\x1dpontoon/meta/v1/webhook.proto\"\x95\x01\n" +
+	"\x1dpontoon/meta/v1/command.proto\x12\x0fpontoon.meta.v1\x1a\x1cpontoon/meta/v1/access.proto\x1a\x1dpontoon/meta/v1/account.proto\x1a\x1apontoon/meta/v1/acme.proto\x1a#pontoon/meta/v1/adopt_content.proto\x1a\x1dpontoon/meta/v1/adopted.proto\x1a\x1dpontoon/meta/v1/anomaly.proto\x1a\x1apontoon/meta/v1/care.proto\x1a pontoon/meta/v1/checkpoint.proto\x1a pontoon/meta/v1/credential.proto\x1a\x19pontoon/meta/v1/day.proto\x1a!pontoon/meta/v1/description.proto\x1a\x1epontoon/meta/v1/identity.proto\x1a\x1apontoon/meta/v1/join.proto\x1a\x1fpontoon/meta/v1/lifecycle.proto\x1a\x1cpontoon/meta/v1/mirror.proto\x1a#pontoon/meta/v1/mirror_upload.proto\x1a\x1cpontoon/meta/v1/object.proto\x1a!pontoon/meta/v1/offboarding.proto\x1a\x1dpontoon/meta/v1/project.proto\x1a\x1bpontoon/meta/v1/proxy.proto\x1a\x1dpontoon/meta/v1/refusal.proto\x1a\x1cpontoon/meta/v1/region.proto\x1a\x1cpontoon/meta/v1/remote.proto\x1a\x1cpontoon/meta/v1/rename.proto\x1a\x1dpontoon/meta/v1/replica.proto\x1a\"pontoon/meta/v1/scan_request.proto\x1a\x1dpontoon/meta/v1/scanner.proto\x1a\x1bpontoon/meta/v1/scrub.proto\x1a\x1apontoon/meta/v1/seal.proto\x1a\x1dpontoon/meta/v1/session.proto\x1a\x1bpontoon/meta/v1/state.proto\x1a\x1cpontoon/meta/v1/ticket.proto\x1a\x1epontoon/meta/v1/upstream.proto\x1a\x1apontoon/meta/v1/user.proto\x1a\x1dpontoon/meta/v1/verdict.proto\x1a\x1dpontoon/meta/v1/webhook.proto\"\x95\x01\n" +
 	"\x05Entry\x12\x16\n" +
 	"\x06format\x18\x01 \x01(\rR\x06format\x12!\n" +
 	"\fcluster_time\x18\x02 \x01(\x03R\vclusterTime\x12\x1b\n" +
 	"\twall_time\x18\x03 \x01(\x03R\bwallTime\x124\n" +
-	"\bcommands\x18\x04 \x03(\v2\x18.pontoon.meta.v1.CommandR\bcommands\"\xf2Q\n" +
+	"\bcommands\x18\x04 \x03(\v2\x18.pontoon.meta.v1.CommandR\bcommands\"\x80S\n" +
 	"\aCommand\x125\n" +
 	"\benvelope\x18\x01 \x01(\v2\x19.pontoon.meta.v1.EnvelopeR\benvelope\x12A\n" +
 	"\finit_cluster\x18\x02 \x01(\v2\x1c.pontoon.meta.v1.InitClusterH\x00R\vinitCluster\x128\n" +
@@ -6644,7 +6676,10 @@ const file_pontoon_meta_v1_command_proto_rawDesc = "" +
 	"\tset_quota\x18\x80\x01 \x01(\v2\x19.pontoon.meta.v1.SetQuotaH\x00R\bsetQuota\x123\n" +
 	"\aset_pin\x18\x81\x01 \x01(\v2\x17.pontoon.meta.v1.SetPinH\x00R\x06setPin\x12B\n" +
 	"\fnote_account\x18\x82\x01 \x01(\v2\x1c.pontoon.meta.v1.NoteAccountH\x00R\vnoteAccount\x12H\n" +
-	"\x0eforget_account\x18\x83\x01 \x01(\v2\x1e.pontoon.meta.v1.ForgetAccountH\x00R\rforgetAccount\x12?\n" +
+	"\x0eforget_account\x18\x83\x01 \x01(\v2\x1e.pontoon.meta.v1.ForgetAccountH\x00R\rforgetAccount\x12N\n" +
+	"\x10confirm_accounts\x18\xbc\x05 \x01(\v2 .pontoon.meta.v1.ConfirmAccountsH\x00R\x0fconfirmAccounts\x12<\n" +
+	"\n" +
+	"move_users\x18\xbd\x05 \x01(\v2\x1a.pontoon.meta.v1.MoveUsersH\x00R\tmoveUsers\x12?\n" +
 	"\vtrade_token\x18\x84\x01 \x01(\v2\x1b.pontoon.meta.v1.TradeTokenH\x00R\n" +
 	"tradeToken\x12O\n" +
 	"\x11swap_failed_binds\x18\x85\x01 \x01(\v2 .pontoon.meta.v1.SwapFailedBindsH\x00R\x0fswapFailedBinds\x12B\n" +
@@ -7186,103 +7221,105 @@ var file_pontoon_meta_v1_command_proto_goTypes = []any{
 	(*SetPin)(nil),                  // 83: pontoon.meta.v1.SetPin
 	(*NoteAccount)(nil),             // 84: pontoon.meta.v1.NoteAccount
 	(*ForgetAccount)(nil),           // 85: pontoon.meta.v1.ForgetAccount
-	(*TradeToken)(nil),              // 86: pontoon.meta.v1.TradeToken
-	(*SwapFailedBinds)(nil),         // 87: pontoon.meta.v1.SwapFailedBinds
-	(*OpenSession)(nil),             // 88: pontoon.meta.v1.OpenSession
-	(*EndSession)(nil),              // 89: pontoon.meta.v1.EndSession
-	(*CreateUser)(nil),              // 90: pontoon.meta.v1.CreateUser
-	(*ImportUsers)(nil),             // 91: pontoon.meta.v1.ImportUsers
-	(*UpdateUser)(nil),              // 92: pontoon.meta.v1.UpdateUser
-	(*DeleteUser)(nil),              // 93: pontoon.meta.v1.DeleteUser
-	(*RedeemLink)(nil),              // 94: pontoon.meta.v1.RedeemLink
-	(*ChangeCredentials)(nil),       // 95: pontoon.meta.v1.ChangeCredentials
-	(*UseCode)(nil),                 // 96: pontoon.meta.v1.UseCode
-	(*ResealUsers)(nil),             // 97: pontoon.meta.v1.ResealUsers
-	(*ImportCredentials)(nil),       // 98: pontoon.meta.v1.ImportCredentials
-	(*CreateProject)(nil),           // 99: pontoon.meta.v1.CreateProject
-	(*CreatePersonalProject)(nil),   // 100: pontoon.meta.v1.CreatePersonalProject
-	(*UpdateProject)(nil),           // 101: pontoon.meta.v1.UpdateProject
-	(*DeleteProject)(nil),           // 102: pontoon.meta.v1.DeleteProject
-	(*SetProjectMember)(nil),        // 103: pontoon.meta.v1.SetProjectMember
-	(*SetProjectRobot)(nil),         // 104: pontoon.meta.v1.SetProjectRobot
-	(*SetProjectProtection)(nil),    // 105: pontoon.meta.v1.SetProjectProtection
-	(*SetReplica)(nil),              // 106: pontoon.meta.v1.SetReplica
-	(*NoteReplica)(nil),             // 107: pontoon.meta.v1.NoteReplica
-	(*ApproveReplicaDeletions)(nil), // 108: pontoon.meta.v1.ApproveReplicaDeletions
-	(*SwapStores)(nil),              // 109: pontoon.meta.v1.SwapStores
-	(*RequestScrub)(nil),            // 110: pontoon.meta.v1.RequestScrub
-	(*NoteScrub)(nil),               // 111: pontoon.meta.v1.NoteScrub
-	(*RecordAnomalies)(nil),         // 112: pontoon.meta.v1.RecordAnomalies
-	(*SetFreeze)(nil),               // 113: pontoon.meta.v1.SetFreeze
-	(*PromoteContent)(nil),          // 114: pontoon.meta.v1.PromoteContent
-	(*CreateWebhook)(nil),           // 115: pontoon.meta.v1.CreateWebhook
-	(*RemoveWebhook)(nil),           // 116: pontoon.meta.v1.RemoveWebhook
-	(*ResendNotices)(nil),           // 117: pontoon.meta.v1.ResendNotices
-	(*ResumeWebhooks)(nil),          // 118: pontoon.meta.v1.ResumeWebhooks
-	(*AdvanceWebhooks)(nil),         // 119: pontoon.meta.v1.AdvanceWebhooks
-	(*UpdateWebhook)(nil),           // 120: pontoon.meta.v1.UpdateWebhook
-	(*PutAcme)(nil),                 // 121: pontoon.meta.v1.PutAcme
-	(*RenewCertificate)(nil),        // 122: pontoon.meta.v1.RenewCertificate
-	(*AdoptStore)(nil),              // 123: pontoon.meta.v1.AdoptStore
-	(*NoteVerified)(nil),            // 124: pontoon.meta.v1.NoteVerified
-	(*DecideStore)(nil),             // 125: pontoon.meta.v1.DecideStore
-	(*OpenCopies)(nil),              // 126: pontoon.meta.v1.OpenCopies
-	(*CommitCopies)(nil),            // 127: pontoon.meta.v1.CommitCopies
-	(*PutRemote)(nil),               // 128: pontoon.meta.v1.PutRemote
-	(*RemoveRemote)(nil),            // 129: pontoon.meta.v1.RemoveRemote
-	(*ResealRemote)(nil),            // 130: pontoon.meta.v1.ResealRemote
-	(*AdoptContent)(nil),            // 131: pontoon.meta.v1.AdoptContent
-	(*RegainBlobs)(nil),             // 132: pontoon.meta.v1.RegainBlobs
-	(*SetProxy)(nil),                // 133: pontoon.meta.v1.SetProxy
-	(*RemoveProxy)(nil),             // 134: pontoon.meta.v1.RemoveProxy
-	(*FollowTag)(nil),               // 135: pontoon.meta.v1.FollowTag
-	(*EvictImage)(nil),              // 136: pontoon.meta.v1.EvictImage
-	(*AdmitImage)(nil),              // 137: pontoon.meta.v1.AdmitImage
-	(*ReleaseImage)(nil),            // 138: pontoon.meta.v1.ReleaseImage
-	(*NoteUpstreamTag)(nil),         // 139: pontoon.meta.v1.NoteUpstreamTag
-	(*CreateMirror)(nil),            // 140: pontoon.meta.v1.CreateMirror
-	(*RemoveMirror)(nil),            // 141: pontoon.meta.v1.RemoveMirror
-	(*SteerMirror)(nil),             // 142: pontoon.meta.v1.SteerMirror
-	(*AdvanceMirror)(nil),           // 143: pontoon.meta.v1.AdvanceMirror
-	(*SaveMirrorUpload)(nil),        // 144: pontoon.meta.v1.SaveMirrorUpload
-	(*UpdateMirror)(nil),            // 145: pontoon.meta.v1.UpdateMirror
-	(*SetVerdictPolicy)(nil),        // 146: pontoon.meta.v1.SetVerdictPolicy
-	(*PutVerdict)(nil),              // 147: pontoon.meta.v1.PutVerdict
-	(*WantExaminations)(nil),        // 148: pontoon.meta.v1.WantExaminations
-	(*SetRevocation)(nil),           // 149: pontoon.meta.v1.SetRevocation
-	(*SetScanners)(nil),             // 150: pontoon.meta.v1.SetScanners
-	(*PutReport)(nil),               // 151: pontoon.meta.v1.PutReport
-	(*PutPackageList)(nil),          // 152: pontoon.meta.v1.PutPackageList
-	(*PutAdvisories)(nil),           // 153: pontoon.meta.v1.PutAdvisories
-	(*SetExemption)(nil),            // 154: pontoon.meta.v1.SetExemption
-	(*SetProjectPolicy)(nil),        // 155: pontoon.meta.v1.SetProjectPolicy
-	(*PutTicket)(nil),               // 156: pontoon.meta.v1.PutTicket
-	(*RequestScan)(nil),             // 157: pontoon.meta.v1.RequestScan
-	(*FinishScan)(nil),              // 158: pontoon.meta.v1.FinishScan
-	(*SetDescription)(nil),          // 159: pontoon.meta.v1.SetDescription
-	(*MeasureDay)(nil),              // 160: pontoon.meta.v1.MeasureDay
-	(*HandOver)(nil),                // 161: pontoon.meta.v1.HandOver
-	(*RemoveRoles)(nil),             // 162: pontoon.meta.v1.RemoveRoles
-	(*RecordUpstream)(nil),          // 163: pontoon.meta.v1.RecordUpstream
-	(*SaveLayerCheckpoint)(nil),     // 164: pontoon.meta.v1.SaveLayerCheckpoint
-	(*ObjectClaim)(nil),             // 165: pontoon.meta.v1.ObjectClaim
-	(*Provenance)(nil),              // 166: pontoon.meta.v1.Provenance
-	(*PushTime)(nil),                // 167: pontoon.meta.v1.PushTime
-	(*Refusal)(nil),                 // 168: pontoon.meta.v1.Refusal
-	(*Policy)(nil),                  // 169: pontoon.meta.v1.Policy
-	(*Settings)(nil),                // 170: pontoon.meta.v1.Settings
-	(*Node)(nil),                    // 171: pontoon.meta.v1.Node
-	(*Part)(nil),                    // 172: pontoon.meta.v1.Part
-	(*Piece)(nil),                   // 173: pontoon.meta.v1.Piece
-	(*Upload)(nil),                  // 174: pontoon.meta.v1.Upload
-	(*Annotation)(nil),              // 175: pontoon.meta.v1.Annotation
-	(ManifestNature)(0),             // 176: pontoon.meta.v1.ManifestNature
-	(*Repository)(nil),              // 177: pontoon.meta.v1.Repository
-	(CycleTrigger)(0),               // 178: pontoon.meta.v1.CycleTrigger
-	(CyclePhase)(0),                 // 179: pontoon.meta.v1.CyclePhase
-	(*CycleCount)(nil),              // 180: pontoon.meta.v1.CycleCount
-	(*CycleKept)(nil),               // 181: pontoon.meta.v1.CycleKept
-	(CycleOutcome)(0),               // 182: pontoon.meta.v1.CycleOutcome
+	(*ConfirmAccounts)(nil),         // 86: pontoon.meta.v1.ConfirmAccounts
+	(*MoveUsers)(nil),               // 87: pontoon.meta.v1.MoveUsers
+	(*TradeToken)(nil),              // 88: pontoon.meta.v1.TradeToken
+	(*SwapFailedBinds)(nil),         // 89: pontoon.meta.v1.SwapFailedBinds
+	(*OpenSession)(nil),             // 90: pontoon.meta.v1.OpenSession
+	(*EndSession)(nil),              // 91: pontoon.meta.v1.EndSession
+	(*CreateUser)(nil),              // 92: pontoon.meta.v1.CreateUser
+	(*ImportUsers)(nil),             // 93: pontoon.meta.v1.ImportUsers
+	(*UpdateUser)(nil),              // 94: pontoon.meta.v1.UpdateUser
+	(*DeleteUser)(nil),              // 95: pontoon.meta.v1.DeleteUser
+	(*RedeemLink)(nil),              // 96: pontoon.meta.v1.RedeemLink
+	(*ChangeCredentials)(nil),       // 97: pontoon.meta.v1.ChangeCredentials
+	(*UseCode)(nil),                 // 98: pontoon.meta.v1.UseCode
+	(*ResealUsers)(nil),             // 99: pontoon.meta.v1.ResealUsers
+	(*ImportCredentials)(nil),       // 100: pontoon.meta.v1.ImportCredentials
+	(*CreateProject)(nil),           // 101: pontoon.meta.v1.CreateProject
+	(*CreatePersonalProject)(nil),   // 102: pontoon.meta.v1.CreatePersonalProject
+	(*UpdateProject)(nil),           // 103: pontoon.meta.v1.UpdateProject
+	(*DeleteProject)(nil),           // 104: pontoon.meta.v1.DeleteProject
+	(*SetProjectMember)(nil),        // 105: pontoon.meta.v1.SetProjectMember
+	(*SetProjectRobot)(nil),         // 106: pontoon.meta.v1.SetProjectRobot
+	(*SetProjectProtection)(nil),    // 107: pontoon.meta.v1.SetProjectProtection
+	(*SetReplica)(nil),              // 108: pontoon.meta.v1.SetReplica
+	(*NoteReplica)(nil),             // 109: pontoon.meta.v1.NoteReplica
+	(*ApproveReplicaDeletions)(nil), // 110: pontoon.meta.v1.ApproveReplicaDeletions
+	(*SwapStores)(nil),              // 111: pontoon.meta.v1.SwapStores
+	(*RequestScrub)(nil),            // 112: pontoon.meta.v1.RequestScrub
+	(*NoteScrub)(nil),               // 113: pontoon.meta.v1.NoteScrub
+	(*RecordAnomalies)(nil),         // 114: pontoon.meta.v1.RecordAnomalies
+	(*SetFreeze)(nil),               // 115: pontoon.meta.v1.SetFreeze
+	(*PromoteContent)(nil),          // 116: pontoon.meta.v1.PromoteContent
+	(*CreateWebhook)(nil),           // 117: pontoon.meta.v1.CreateWebhook
+	(*RemoveWebhook)(nil),           // 118: pontoon.meta.v1.RemoveWebhook
+	(*ResendNotices)(nil),           // 119: pontoon.meta.v1.ResendNotices
+	(*ResumeWebhooks)(nil),          // 120: pontoon.meta.v1.ResumeWebhooks
+	(*AdvanceWebhooks)(nil),         // 121: pontoon.meta.v1.AdvanceWebhooks
+	(*UpdateWebhook)(nil),           // 122: pontoon.meta.v1.UpdateWebhook
+	(*PutAcme)(nil),                 // 123: pontoon.meta.v1.PutAcme
+	(*RenewCertificate)(nil),        // 124: pontoon.meta.v1.RenewCertificate
+	(*AdoptStore)(nil),              // 125: pontoon.meta.v1.AdoptStore
+	(*NoteVerified)(nil),            // 126: pontoon.meta.v1.NoteVerified
+	(*DecideStore)(nil),             // 127: pontoon.meta.v1.DecideStore
+	(*OpenCopies)(nil),              // 128: pontoon.meta.v1.OpenCopies
+	(*CommitCopies)(nil),            // 129: pontoon.meta.v1.CommitCopies
+	(*PutRemote)(nil),               // 130: pontoon.meta.v1.PutRemote
+	(*RemoveRemote)(nil),            // 131: pontoon.meta.v1.RemoveRemote
+	(*ResealRemote)(nil),            // 132: pontoon.meta.v1.ResealRemote
+	(*AdoptContent)(nil),            // 133: pontoon.meta.v1.AdoptContent
+	(*RegainBlobs)(nil),             // 134: pontoon.meta.v1.RegainBlobs
+	(*SetProxy)(nil),                // 135: pontoon.meta.v1.SetProxy
+	(*RemoveProxy)(nil),             // 136: pontoon.meta.v1.RemoveProxy
+	(*FollowTag)(nil),               // 137: pontoon.meta.v1.FollowTag
+	(*EvictImage)(nil),              // 138: pontoon.meta.v1.EvictImage
+	(*AdmitImage)(nil),              // 139: pontoon.meta.v1.AdmitImage
+	(*ReleaseImage)(nil),            // 140: pontoon.meta.v1.ReleaseImage
+	(*NoteUpstreamTag)(nil),         // 141: pontoon.meta.v1.NoteUpstreamTag
+	(*CreateMirror)(nil),            // 142: pontoon.meta.v1.CreateMirror
+	(*RemoveMirror)(nil),            // 143: pontoon.meta.v1.RemoveMirror
+	(*SteerMirror)(nil),             // 144: pontoon.meta.v1.SteerMirror
+	(*AdvanceMirror)(nil),           // 145: pontoon.meta.v1.AdvanceMirror
+	(*SaveMirrorUpload)(nil),        // 146: pontoon.meta.v1.SaveMirrorUpload
+	(*UpdateMirror)(nil),            // 147: pontoon.meta.v1.UpdateMirror
+	(*SetVerdictPolicy)(nil),        // 148: pontoon.meta.v1.SetVerdictPolicy
+	(*PutVerdict)(nil),              // 149: pontoon.meta.v1.PutVerdict
+	(*WantExaminations)(nil),        // 150: pontoon.meta.v1.WantExaminations
+	(*SetRevocation)(nil),           // 151: pontoon.meta.v1.SetRevocation
+	(*SetScanners)(nil),             // 152: pontoon.meta.v1.SetScanners
+	(*PutReport)(nil),               // 153: pontoon.meta.v1.PutReport
+	(*PutPackageList)(nil),          // 154: pontoon.meta.v1.PutPackageList
+	(*PutAdvisories)(nil),           // 155: pontoon.meta.v1.PutAdvisories
+	(*SetExemption)(nil),            // 156: pontoon.meta.v1.SetExemption
+	(*SetProjectPolicy)(nil),        // 157: pontoon.meta.v1.SetProjectPolicy
+	(*PutTicket)(nil),               // 158: pontoon.meta.v1.PutTicket
+	(*RequestScan)(nil),             // 159: pontoon.meta.v1.RequestScan
+	(*FinishScan)(nil),              // 160: pontoon.meta.v1.FinishScan
+	(*SetDescription)(nil),          // 161: pontoon.meta.v1.SetDescription
+	(*MeasureDay)(nil),              // 162: pontoon.meta.v1.MeasureDay
+	(*HandOver)(nil),                // 163: pontoon.meta.v1.HandOver
+	(*RemoveRoles)(nil),             // 164: pontoon.meta.v1.RemoveRoles
+	(*RecordUpstream)(nil),          // 165: pontoon.meta.v1.RecordUpstream
+	(*SaveLayerCheckpoint)(nil),     // 166: pontoon.meta.v1.SaveLayerCheckpoint
+	(*ObjectClaim)(nil),             // 167: pontoon.meta.v1.ObjectClaim
+	(*Provenance)(nil),              // 168: pontoon.meta.v1.Provenance
+	(*PushTime)(nil),                // 169: pontoon.meta.v1.PushTime
+	(*Refusal)(nil),                 // 170: pontoon.meta.v1.Refusal
+	(*Policy)(nil),                  // 171: pontoon.meta.v1.Policy
+	(*Settings)(nil),                // 172: pontoon.meta.v1.Settings
+	(*Node)(nil),                    // 173: pontoon.meta.v1.Node
+	(*Part)(nil),                    // 174: pontoon.meta.v1.Part
+	(*Piece)(nil),                   // 175: pontoon.meta.v1.Piece
+	(*Upload)(nil),                  // 176: pontoon.meta.v1.Upload
+	(*Annotation)(nil),              // 177: pontoon.meta.v1.Annotation
+	(ManifestNature)(0),             // 178: pontoon.meta.v1.ManifestNature
+	(*Repository)(nil),              // 179: pontoon.meta.v1.Repository
+	(CycleTrigger)(0),               // 180: pontoon.meta.v1.CycleTrigger
+	(CyclePhase)(0),                 // 181: pontoon.meta.v1.CyclePhase
+	(*CycleCount)(nil),              // 182: pontoon.meta.v1.CycleCount
+	(*CycleKept)(nil),               // 183: pontoon.meta.v1.CycleKept
+	(CycleOutcome)(0),               // 184: pontoon.meta.v1.CycleOutcome
 }
 var file_pontoon_meta_v1_command_proto_depIdxs = []int32{
 	1,   // 0: pontoon.meta.v1.Entry.commands:type_name -> pontoon.meta.v1.Command
@@ -7355,128 +7392,130 @@ var file_pontoon_meta_v1_command_proto_depIdxs = []int32{
 	83,  // 67: pontoon.meta.v1.Command.set_pin:type_name -> pontoon.meta.v1.SetPin
 	84,  // 68: pontoon.meta.v1.Command.note_account:type_name -> pontoon.meta.v1.NoteAccount
 	85,  // 69: pontoon.meta.v1.Command.forget_account:type_name -> pontoon.meta.v1.ForgetAccount
-	86,  // 70: pontoon.meta.v1.Command.trade_token:type_name -> pontoon.meta.v1.TradeToken
-	87,  // 71: pontoon.meta.v1.Command.swap_failed_binds:type_name -> pontoon.meta.v1.SwapFailedBinds
-	88,  // 72: pontoon.meta.v1.Command.open_session:type_name -> pontoon.meta.v1.OpenSession
-	89,  // 73: pontoon.meta.v1.Command.end_session:type_name -> pontoon.meta.v1.EndSession
-	90,  // 74: pontoon.meta.v1.Command.create_user:type_name -> pontoon.meta.v1.CreateUser
-	91,  // 75: pontoon.meta.v1.Command.import_users:type_name -> pontoon.meta.v1.ImportUsers
-	92,  // 76: pontoon.meta.v1.Command.update_user:type_name -> pontoon.meta.v1.UpdateUser
-	93,  // 77: pontoon.meta.v1.Command.delete_user:type_name -> pontoon.meta.v1.DeleteUser
-	94,  // 78: pontoon.meta.v1.Command.redeem_link:type_name -> pontoon.meta.v1.RedeemLink
-	95,  // 79: pontoon.meta.v1.Command.change_credentials:type_name -> pontoon.meta.v1.ChangeCredentials
-	96,  // 80: pontoon.meta.v1.Command.use_code:type_name -> pontoon.meta.v1.UseCode
-	97,  // 81: pontoon.meta.v1.Command.reseal_users:type_name -> pontoon.meta.v1.ResealUsers
-	98,  // 82: pontoon.meta.v1.Command.import_credentials:type_name -> pontoon.meta.v1.ImportCredentials
-	99,  // 83: pontoon.meta.v1.Command.create_project:type_name -> pontoon.meta.v1.CreateProject
-	100, // 84: pontoon.meta.v1.Command.create_personal_project:type_name -> pontoon.meta.v1.CreatePersonalProject
-	101, // 85: pontoon.meta.v1.Command.update_project:type_name -> pontoon.meta.v1.UpdateProject
-	102, // 86: pontoon.meta.v1.Command.delete_project:type_name -> pontoon.meta.v1.DeleteProject
-	103, // 87: pontoon.meta.v1.Command.set_project_member:type_name -> pontoon.meta.v1.SetProjectMember
-	104, // 88: pontoon.meta.v1.Command.set_project_robot:type_name -> pontoon.meta.v1.SetProjectRobot
-	105, // 89: pontoon.meta.v1.Command.set_project_protection:type_name -> pontoon.meta.v1.SetProjectProtection
-	106, // 90: pontoon.meta.v1.Command.set_replica:type_name -> pontoon.meta.v1.SetReplica
-	107, // 91: pontoon.meta.v1.Command.note_replica:type_name -> pontoon.meta.v1.NoteReplica
-	108, // 92: pontoon.meta.v1.Command.approve_replica_deletions:type_name -> pontoon.meta.v1.ApproveReplicaDeletions
-	109, // 93: pontoon.meta.v1.Command.swap_stores:type_name -> pontoon.meta.v1.SwapStores
-	110, // 94: pontoon.meta.v1.Command.request_scrub:type_name -> pontoon.meta.v1.RequestScrub
-	111, // 95: pontoon.meta.v1.Command.note_scrub:type_name -> pontoon.meta.v1.NoteScrub
-	112, // 96: pontoon.meta.v1.Command.record_anomalies:type_name -> pontoon.meta.v1.RecordAnomalies
-	113, // 97: pontoon.meta.v1.Command.set_freeze:type_name -> pontoon.meta.v1.SetFreeze
-	114, // 98: pontoon.meta.v1.Command.promote_content:type_name -> pontoon.meta.v1.PromoteContent
-	115, // 99: pontoon.meta.v1.Command.create_webhook:type_name -> pontoon.meta.v1.CreateWebhook
-	116, // 100: pontoon.meta.v1.Command.remove_webhook:type_name -> pontoon.meta.v1.RemoveWebhook
-	117, // 101: pontoon.meta.v1.Command.resend_notices:type_name -> pontoon.meta.v1.ResendNotices
-	118, // 102: pontoon.meta.v1.Command.resume_webhooks:type_name -> pontoon.meta.v1.ResumeWebhooks
-	119, // 103: pontoon.meta.v1.Command.advance_webhooks:type_name -> pontoon.meta.v1.AdvanceWebhooks
-	120, // 104: pontoon.meta.v1.Command.update_webhook:type_name -> pontoon.meta.v1.UpdateWebhook
-	121, // 105: pontoon.meta.v1.Command.put_acme:type_name -> pontoon.meta.v1.PutAcme
-	122, // 106: pontoon.meta.v1.Command.renew_certificate:type_name -> pontoon.meta.v1.RenewCertificate
-	123, // 107: pontoon.meta.v1.Command.adopt_store:type_name -> pontoon.meta.v1.AdoptStore
-	124, // 108: pontoon.meta.v1.Command.note_verified:type_name -> pontoon.meta.v1.NoteVerified
-	125, // 109: pontoon.meta.v1.Command.decide_store:type_name -> pontoon.meta.v1.DecideStore
-	126, // 110: pontoon.meta.v1.Command.open_copies:type_name -> pontoon.meta.v1.OpenCopies
-	127, // 111: pontoon.meta.v1.Command.commit_copies:type_name -> pontoon.meta.v1.CommitCopies
-	128, // 112: pontoon.meta.v1.Command.put_remote:type_name -> pontoon.meta.v1.PutRemote
-	129, // 113: pontoon.meta.v1.Command.remove_remote:type_name -> pontoon.meta.v1.RemoveRemote
-	130, // 114: pontoon.meta.v1.Command.reseal_remote:type_name -> pontoon.meta.v1.ResealRemote
-	131, // 115: pontoon.meta.v1.Command.adopt_content:type_name -> pontoon.meta.v1.AdoptContent
-	132, // 116: pontoon.meta.v1.Command.regain_blobs:type_name -> pontoon.meta.v1.RegainBlobs
-	133, // 117: pontoon.meta.v1.Command.set_proxy:type_name -> pontoon.meta.v1.SetProxy
-	134, // 118: pontoon.meta.v1.Command.remove_proxy:type_name -> pontoon.meta.v1.RemoveProxy
-	135, // 119: pontoon.meta.v1.Command.follow_tag:type_name -> pontoon.meta.v1.FollowTag
-	136, // 120: pontoon.meta.v1.Command.evict_image:type_name -> pontoon.meta.v1.EvictImage
-	137, // 121: pontoon.meta.v1.Command.admit_image:type_name -> pontoon.meta.v1.AdmitImage
-	138, // 122: pontoon.meta.v1.Command.release_image:type_name -> pontoon.meta.v1.ReleaseImage
-	139, // 123: pontoon.meta.v1.Command.note_upstream_tag:type_name -> pontoon.meta.v1.NoteUpstreamTag
-	140, // 124: pontoon.meta.v1.Command.create_mirror:type_name -> pontoon.meta.v1.CreateMirror
-	141, // 125: pontoon.meta.v1.Command.remove_mirror:type_name -> pontoon.meta.v1.RemoveMirror
-	142, // 126: pontoon.meta.v1.Command.steer_mirror:type_name -> pontoon.meta.v1.SteerMirror
-	143, // 127: pontoon.meta.v1.Command.advance_mirror:type_name -> pontoon.meta.v1.AdvanceMirror
-	144, // 128: pontoon.meta.v1.Command.save_mirror_upload:type_name -> pontoon.meta.v1.SaveMirrorUpload
-	145, // 129: pontoon.meta.v1.Command.update_mirror:type_name -> pontoon.meta.v1.UpdateMirror
-	146, // 130: pontoon.meta.v1.Command.set_verdict_policy:type_name -> pontoon.meta.v1.SetVerdictPolicy
-	147, // 131: pontoon.meta.v1.Command.put_verdict:type_name -> pontoon.meta.v1.PutVerdict
-	148, // 132: pontoon.meta.v1.Command.want_examinations:type_name -> pontoon.meta.v1.WantExaminations
-	149, // 133: pontoon.meta.v1.Command.set_revocation:type_name -> pontoon.meta.v1.SetRevocation
-	150, // 134: pontoon.meta.v1.Command.set_scanners:type_name -> pontoon.meta.v1.SetScanners
-	151, // 135: pontoon.meta.v1.Command.put_report:type_name -> pontoon.meta.v1.PutReport
-	152, // 136: pontoon.meta.v1.Command.put_package_list:type_name -> pontoon.meta.v1.PutPackageList
-	153, // 137: pontoon.meta.v1.Command.put_advisories:type_name -> pontoon.meta.v1.PutAdvisories
-	154, // 138: pontoon.meta.v1.Command.set_exemption:type_name -> pontoon.meta.v1.SetExemption
-	155, // 139: pontoon.meta.v1.Command.set_project_policy:type_name -> pontoon.meta.v1.SetProjectPolicy
-	156, // 140: pontoon.meta.v1.Command.put_ticket:type_name -> pontoon.meta.v1.PutTicket
-	157, // 141: pontoon.meta.v1.Command.request_scan:type_name -> pontoon.meta.v1.RequestScan
-	158, // 142: pontoon.meta.v1.Command.finish_scan:type_name -> pontoon.meta.v1.FinishScan
-	159, // 143: pontoon.meta.v1.Command.set_description:type_name -> pontoon.meta.v1.SetDescription
-	160, // 144: pontoon.meta.v1.Command.measure_day:type_name -> pontoon.meta.v1.MeasureDay
-	161, // 145: pontoon.meta.v1.Command.hand_over:type_name -> pontoon.meta.v1.HandOver
-	162, // 146: pontoon.meta.v1.Command.remove_roles:type_name -> pontoon.meta.v1.RemoveRoles
-	163, // 147: pontoon.meta.v1.Command.record_upstream:type_name -> pontoon.meta.v1.RecordUpstream
-	2,   // 148: pontoon.meta.v1.Command.change_objects:type_name -> pontoon.meta.v1.ChangeObjects
-	164, // 149: pontoon.meta.v1.Command.save_layer_checkpoint:type_name -> pontoon.meta.v1.SaveLayerCheckpoint
-	3,   // 150: pontoon.meta.v1.ChangeObjects.steps:type_name -> pontoon.meta.v1.ObjectStep
-	165, // 151: pontoon.meta.v1.ObjectStep.claims:type_name -> pontoon.meta.v1.ObjectClaim
-	1,   // 152: pontoon.meta.v1.ObjectStep.commands:type_name -> pontoon.meta.v1.Command
-	5,   // 153: pontoon.meta.v1.Envelope.actor:type_name -> pontoon.meta.v1.Actor
-	7,   // 154: pontoon.meta.v1.Envelope.origin:type_name -> pontoon.meta.v1.Origin
-	166, // 155: pontoon.meta.v1.Envelope.provenance:type_name -> pontoon.meta.v1.Provenance
-	167, // 156: pontoon.meta.v1.Envelope.push_time:type_name -> pontoon.meta.v1.PushTime
-	6,   // 157: pontoon.meta.v1.Actor.grants:type_name -> pontoon.meta.v1.Grant
-	168, // 158: pontoon.meta.v1.Result.refusal:type_name -> pontoon.meta.v1.Refusal
-	9,   // 159: pontoon.meta.v1.Result.upload:type_name -> pontoon.meta.v1.UploadResult
-	10,  // 160: pontoon.meta.v1.Result.blob:type_name -> pontoon.meta.v1.BlobResult
-	11,  // 161: pontoon.meta.v1.Result.manifest:type_name -> pontoon.meta.v1.ManifestResult
-	12,  // 162: pontoon.meta.v1.Result.lock:type_name -> pontoon.meta.v1.LockResult
-	13,  // 163: pontoon.meta.v1.Result.count:type_name -> pontoon.meta.v1.CountResult
-	169, // 164: pontoon.meta.v1.InitCluster.policy:type_name -> pontoon.meta.v1.Policy
-	90,  // 165: pontoon.meta.v1.InitCluster.user:type_name -> pontoon.meta.v1.CreateUser
-	170, // 166: pontoon.meta.v1.OpenTerm.settings:type_name -> pontoon.meta.v1.Settings
-	171, // 167: pontoon.meta.v1.PutNode.node:type_name -> pontoon.meta.v1.Node
-	172, // 168: pontoon.meta.v1.SaveUpload.parts:type_name -> pontoon.meta.v1.Part
-	173, // 169: pontoon.meta.v1.SaveUpload.pieces:type_name -> pontoon.meta.v1.Piece
-	25,  // 170: pontoon.meta.v1.SaveUpload.open:type_name -> pontoon.meta.v1.DeferredOpen
-	174, // 171: pontoon.meta.v1.SaveUpload.second:type_name -> pontoon.meta.v1.Upload
-	173, // 172: pontoon.meta.v1.CommitUpload.superseded:type_name -> pontoon.meta.v1.Piece
-	25,  // 173: pontoon.meta.v1.CommitUpload.open:type_name -> pontoon.meta.v1.DeferredOpen
-	24,  // 174: pontoon.meta.v1.PutManifest.upload:type_name -> pontoon.meta.v1.CommitUpload
-	175, // 175: pontoon.meta.v1.PutManifest.annotations:type_name -> pontoon.meta.v1.Annotation
-	33,  // 176: pontoon.meta.v1.PutManifest.condition:type_name -> pontoon.meta.v1.TagCondition
-	176, // 177: pontoon.meta.v1.PutManifest.nature:type_name -> pontoon.meta.v1.ManifestNature
-	33,  // 178: pontoon.meta.v1.DeleteTag.condition:type_name -> pontoon.meta.v1.TagCondition
-	177, // 179: pontoon.meta.v1.DeleteRepository.seen:type_name -> pontoon.meta.v1.Repository
-	38,  // 180: pontoon.meta.v1.AddPulls.pulls:type_name -> pontoon.meta.v1.PullCount
-	178, // 181: pontoon.meta.v1.BeginCycle.trigger:type_name -> pontoon.meta.v1.CycleTrigger
-	179, // 182: pontoon.meta.v1.AdvanceCycle.phase:type_name -> pontoon.meta.v1.CyclePhase
-	180, // 183: pontoon.meta.v1.AdvanceCycle.count:type_name -> pontoon.meta.v1.CycleCount
-	181, // 184: pontoon.meta.v1.AdvanceCycle.kept:type_name -> pontoon.meta.v1.CycleKept
-	182, // 185: pontoon.meta.v1.AdvanceCycle.outcome:type_name -> pontoon.meta.v1.CycleOutcome
-	55,  // 186: pontoon.meta.v1.LinkManifests.manifests:type_name -> pontoon.meta.v1.OptionalBlobs
-	187, // [187:187] is the sub-list for method output_type
-	187, // [187:187] is the sub-list for method input_type
-	187, // [187:187] is the sub-list for extension type_name
-	187, // [187:187] is the sub-list for extension extendee
-	0,   // [0:187] is the sub-list for field type_name
+	86,  // 70: pontoon.meta.v1.Command.confirm_accounts:type_name -> pontoon.meta.v1.ConfirmAccounts
+	87,  // 71: pontoon.meta.v1.Command.move_users:type_name -> pontoon.meta.v1.MoveUsers
+	88,  // 72: pontoon.meta.v1.Command.trade_token:type_name -> pontoon.meta.v1.TradeToken
+	89,  // 73: pontoon.meta.v1.Command.swap_failed_binds:type_name -> pontoon.meta.v1.SwapFailedBinds
+	90,  // 74: pontoon.meta.v1.Command.open_session:type_name -> pontoon.meta.v1.OpenSession
+	91,  // 75: pontoon.meta.v1.Command.end_session:type_name -> pontoon.meta.v1.EndSession
+	92,  // 76: pontoon.meta.v1.Command.create_user:type_name -> pontoon.meta.v1.CreateUser
+	93,  // 77: pontoon.meta.v1.Command.import_users:type_name -> pontoon.meta.v1.ImportUsers
+	94,  // 78: pontoon.meta.v1.Command.update_user:type_name -> pontoon.meta.v1.UpdateUser
+	95,  // 79: pontoon.meta.v1.Command.delete_user:type_name -> pontoon.meta.v1.DeleteUser
+	96,  // 80: pontoon.meta.v1.Command.redeem_link:type_name -> pontoon.meta.v1.RedeemLink
+	97,  // 81: pontoon.meta.v1.Command.change_credentials:type_name -> pontoon.meta.v1.ChangeCredentials
+	98,  // 82: pontoon.meta.v1.Command.use_code:type_name -> pontoon.meta.v1.UseCode
+	99,  // 83: pontoon.meta.v1.Command.reseal_users:type_name -> pontoon.meta.v1.ResealUsers
+	100, // 84: pontoon.meta.v1.Command.import_credentials:type_name -> pontoon.meta.v1.ImportCredentials
+	101, // 85: pontoon.meta.v1.Command.create_project:type_name -> pontoon.meta.v1.CreateProject
+	102, // 86: pontoon.meta.v1.Command.create_personal_project:type_name -> pontoon.meta.v1.CreatePersonalProject
+	103, // 87: pontoon.meta.v1.Command.update_project:type_name -> pontoon.meta.v1.UpdateProject
+	104, // 88: pontoon.meta.v1.Command.delete_project:type_name -> pontoon.meta.v1.DeleteProject
+	105, // 89: pontoon.meta.v1.Command.set_project_member:type_name -> pontoon.meta.v1.SetProjectMember
+	106, // 90: pontoon.meta.v1.Command.set_project_robot:type_name -> pontoon.meta.v1.SetProjectRobot
+	107, // 91: pontoon.meta.v1.Command.set_project_protection:type_name -> pontoon.meta.v1.SetProjectProtection
+	108, // 92: pontoon.meta.v1.Command.set_replica:type_name -> pontoon.meta.v1.SetReplica
+	109, // 93: pontoon.meta.v1.Command.note_replica:type_name -> pontoon.meta.v1.NoteReplica
+	110, // 94: pontoon.meta.v1.Command.approve_replica_deletions:type_name -> pontoon.meta.v1.ApproveReplicaDeletions
+	111, // 95: pontoon.meta.v1.Command.swap_stores:type_name -> pontoon.meta.v1.SwapStores
+	112, // 96: pontoon.meta.v1.Command.request_scrub:type_name -> pontoon.meta.v1.RequestScrub
+	113, // 97: pontoon.meta.v1.Command.note_scrub:type_name -> pontoon.meta.v1.NoteScrub
+	114, // 98: pontoon.meta.v1.Command.record_anomalies:type_name -> pontoon.meta.v1.RecordAnomalies
+	115, // 99: pontoon.meta.v1.Command.set_freeze:type_name -> pontoon.meta.v1.SetFreeze
+	116, // 100: pontoon.meta.v1.Command.promote_content:type_name -> pontoon.meta.v1.PromoteContent
+	117, // 101: pontoon.meta.v1.Command.create_webhook:type_name -> pontoon.meta.v1.CreateWebhook
+	118, // 102: pontoon.meta.v1.Command.remove_webhook:type_name -> pontoon.meta.v1.RemoveWebhook
+	119, // 103: pontoon.meta.v1.Command.resend_notices:type_name -> pontoon.meta.v1.ResendNotices
+	120, // 104: pontoon.meta.v1.Command.resume_webhooks:type_name -> pontoon.meta.v1.ResumeWebhooks
+	121, // 105: pontoon.meta.v1.Command.advance_webhooks:type_name -> pontoon.meta.v1.AdvanceWebhooks
+	122, // 106: pontoon.meta.v1.Command.update_webhook:type_name -> pontoon.meta.v1.UpdateWebhook
+	123, // 107: pontoon.meta.v1.Command.put_acme:type_name -> pontoon.meta.v1.PutAcme
+	124, // 108: pontoon.meta.v1.Command.renew_certificate:type_name -> pontoon.meta.v1.RenewCertificate
+	125, // 109: pontoon.meta.v1.Command.adopt_store:type_name -> pontoon.meta.v1.AdoptStore
+	126, // 110: pontoon.meta.v1.Command.note_verified:type_name -> pontoon.meta.v1.NoteVerified
+	127, // 111: pontoon.meta.v1.Command.decide_store:type_name -> pontoon.meta.v1.DecideStore
+	128, // 112: pontoon.meta.v1.Command.open_copies:type_name -> pontoon.meta.v1.OpenCopies
+	129, // 113: pontoon.meta.v1.Command.commit_copies:type_name -> pontoon.meta.v1.CommitCopies
+	130, // 114: pontoon.meta.v1.Command.put_remote:type_name -> pontoon.meta.v1.PutRemote
+	131, // 115: pontoon.meta.v1.Command.remove_remote:type_name -> pontoon.meta.v1.RemoveRemote
+	132, // 116: pontoon.meta.v1.Command.reseal_remote:type_name -> pontoon.meta.v1.ResealRemote
+	133, // 117: pontoon.meta.v1.Command.adopt_content:type_name -> pontoon.meta.v1.AdoptContent
+	134, // 118: pontoon.meta.v1.Command.regain_blobs:type_name -> pontoon.meta.v1.RegainBlobs
+	135, // 119: pontoon.meta.v1.Command.set_proxy:type_name -> pontoon.meta.v1.SetProxy
+	136, // 120: pontoon.meta.v1.Command.remove_proxy:type_name -> pontoon.meta.v1.RemoveProxy
+	137, // 121: pontoon.meta.v1.Command.follow_tag:type_name -> pontoon.meta.v1.FollowTag
+	138, // 122: pontoon.meta.v1.Command.evict_image:type_name -> pontoon.meta.v1.EvictImage
+	139, // 123: pontoon.meta.v1.Command.admit_image:type_name -> pontoon.meta.v1.AdmitImage
+	140, // 124: pontoon.meta.v1.Command.release_image:type_name -> pontoon.meta.v1.ReleaseImage
+	141, // 125: pontoon.meta.v1.Command.note_upstream_tag:type_name -> pontoon.meta.v1.NoteUpstreamTag
+	142, // 126: pontoon.meta.v1.Command.create_mirror:type_name -> pontoon.meta.v1.CreateMirror
+	143, // 127: pontoon.meta.v1.Command.remove_mirror:type_name -> pontoon.meta.v1.RemoveMirror
+	144, // 128: pontoon.meta.v1.Command.steer_mirror:type_name -> pontoon.meta.v1.SteerMirror
+	145, // 129: pontoon.meta.v1.Command.advance_mirror:type_name -> pontoon.meta.v1.AdvanceMirror
+	146, // 130: pontoon.meta.v1.Command.save_mirror_upload:type_name -> pontoon.meta.v1.SaveMirrorUpload
+	147, // 131: pontoon.meta.v1.Command.update_mirror:type_name -> pontoon.meta.v1.UpdateMirror
+	148, // 132: pontoon.meta.v1.Command.set_verdict_policy:type_name -> pontoon.meta.v1.SetVerdictPolicy
+	149, // 133: pontoon.meta.v1.Command.put_verdict:type_name -> pontoon.meta.v1.PutVerdict
+	150, // 134: pontoon.meta.v1.Command.want_examinations:type_name -> pontoon.meta.v1.WantExaminations
+	151, // 135: pontoon.meta.v1.Command.set_revocation:type_name -> pontoon.meta.v1.SetRevocation
+	152, // 136: pontoon.meta.v1.Command.set_scanners:type_name -> pontoon.meta.v1.SetScanners
+	153, // 137: pontoon.meta.v1.Command.put_report:type_name -> pontoon.meta.v1.PutReport
+	154, // 138: pontoon.meta.v1.Command.put_package_list:type_name -> pontoon.meta.v1.PutPackageList
+	155, // 139: pontoon.meta.v1.Command.put_advisories:type_name -> pontoon.meta.v1.PutAdvisories
+	156, // 140: pontoon.meta.v1.Command.set_exemption:type_name -> pontoon.meta.v1.SetExemption
+	157, // 141: pontoon.meta.v1.Command.set_project_policy:type_name -> pontoon.meta.v1.SetProjectPolicy
+	158, // 142: pontoon.meta.v1.Command.put_ticket:type_name -> pontoon.meta.v1.PutTicket
+	159, // 143: pontoon.meta.v1.Command.request_scan:type_name -> pontoon.meta.v1.RequestScan
+	160, // 144: pontoon.meta.v1.Command.finish_scan:type_name -> pontoon.meta.v1.FinishScan
+	161, // 145: pontoon.meta.v1.Command.set_description:type_name -> pontoon.meta.v1.SetDescription
+	162, // 146: pontoon.meta.v1.Command.measure_day:type_name -> pontoon.meta.v1.MeasureDay
+	163, // 147: pontoon.meta.v1.Command.hand_over:type_name -> pontoon.meta.v1.HandOver
+	164, // 148: pontoon.meta.v1.Command.remove_roles:type_name -> pontoon.meta.v1.RemoveRoles
+	165, // 149: pontoon.meta.v1.Command.record_upstream:type_name -> pontoon.meta.v1.RecordUpstream
+	2,   // 150: pontoon.meta.v1.Command.change_objects:type_name -> pontoon.meta.v1.ChangeObjects
+	166, // 151: pontoon.meta.v1.Command.save_layer_checkpoint:type_name -> pontoon.meta.v1.SaveLayerCheckpoint
+	3,   // 152: pontoon.meta.v1.ChangeObjects.steps:type_name -> pontoon.meta.v1.ObjectStep
+	167, // 153: pontoon.meta.v1.ObjectStep.claims:type_name -> pontoon.meta.v1.ObjectClaim
+	1,   // 154: pontoon.meta.v1.ObjectStep.commands:type_name -> pontoon.meta.v1.Command
+	5,   // 155: pontoon.meta.v1.Envelope.actor:type_name -> pontoon.meta.v1.Actor
+	7,   // 156: pontoon.meta.v1.Envelope.origin:type_name -> pontoon.meta.v1.Origin
+	168, // 157: pontoon.meta.v1.Envelope.provenance:type_name -> pontoon.meta.v1.Provenance
+	169, // 158: pontoon.meta.v1.Envelope.push_time:type_name -> pontoon.meta.v1.PushTime
+	6,   // 159: pontoon.meta.v1.Actor.grants:type_name -> pontoon.meta.v1.Grant
+	170, // 160: pontoon.meta.v1.Result.refusal:type_name -> pontoon.meta.v1.Refusal
+	9,   // 161: pontoon.meta.v1.Result.upload:type_name -> pontoon.meta.v1.UploadResult
+	10,  // 162: pontoon.meta.v1.Result.blob:type_name -> pontoon.meta.v1.BlobResult
+	11,  // 163: pontoon.meta.v1.Result.manifest:type_name -> pontoon.meta.v1.ManifestResult
+	12,  // 164: pontoon.meta.v1.Result.lock:type_name -> pontoon.meta.v1.LockResult
+	13,  // 165: pontoon.meta.v1.Result.count:type_name -> pontoon.meta.v1.CountResult
+	171, // 166: pontoon.meta.v1.InitCluster.policy:type_name -> pontoon.meta.v1.Policy
+	92,  // 167: pontoon.meta.v1.InitCluster.user:type_name -> pontoon.meta.v1.CreateUser
+	172, // 168: pontoon.meta.v1.OpenTerm.settings:type_name -> pontoon.meta.v1.Settings
+	173, // 169: pontoon.meta.v1.PutNode.node:type_name -> pontoon.meta.v1.Node
+	174, // 170: pontoon.meta.v1.SaveUpload.parts:type_name -> pontoon.meta.v1.Part
+	175, // 171: pontoon.meta.v1.SaveUpload.pieces:type_name -> pontoon.meta.v1.Piece
+	25,  // 172: pontoon.meta.v1.SaveUpload.open:type_name -> pontoon.meta.v1.DeferredOpen
+	176, // 173: pontoon.meta.v1.SaveUpload.second:type_name -> pontoon.meta.v1.Upload
+	175, // 174: pontoon.meta.v1.CommitUpload.superseded:type_name -> pontoon.meta.v1.Piece
+	25,  // 175: pontoon.meta.v1.CommitUpload.open:type_name -> pontoon.meta.v1.DeferredOpen
+	24,  // 176: pontoon.meta.v1.PutManifest.upload:type_name -> pontoon.meta.v1.CommitUpload
+	177, // 177: pontoon.meta.v1.PutManifest.annotations:type_name -> pontoon.meta.v1.Annotation
+	33,  // 178: pontoon.meta.v1.PutManifest.condition:type_name -> pontoon.meta.v1.TagCondition
+	178, // 179: pontoon.meta.v1.PutManifest.nature:type_name -> pontoon.meta.v1.ManifestNature
+	33,  // 180: pontoon.meta.v1.DeleteTag.condition:type_name -> pontoon.meta.v1.TagCondition
+	179, // 181: pontoon.meta.v1.DeleteRepository.seen:type_name -> pontoon.meta.v1.Repository
+	38,  // 182: pontoon.meta.v1.AddPulls.pulls:type_name -> pontoon.meta.v1.PullCount
+	180, // 183: pontoon.meta.v1.BeginCycle.trigger:type_name -> pontoon.meta.v1.CycleTrigger
+	181, // 184: pontoon.meta.v1.AdvanceCycle.phase:type_name -> pontoon.meta.v1.CyclePhase
+	182, // 185: pontoon.meta.v1.AdvanceCycle.count:type_name -> pontoon.meta.v1.CycleCount
+	183, // 186: pontoon.meta.v1.AdvanceCycle.kept:type_name -> pontoon.meta.v1.CycleKept
+	184, // 187: pontoon.meta.v1.AdvanceCycle.outcome:type_name -> pontoon.meta.v1.CycleOutcome
+	55,  // 188: pontoon.meta.v1.LinkManifests.manifests:type_name -> pontoon.meta.v1.OptionalBlobs
+	189, // [189:189] is the sub-list for method output_type
+	189, // [189:189] is the sub-list for method input_type
+	189, // [189:189] is the sub-list for extension type_name
+	189, // [189:189] is the sub-list for extension extendee
+	0,   // [0:189] is the sub-list for field type_name
 }
 
 func init() { file_pontoon_meta_v1_command_proto_init() }
@@ -7495,6 +7534,7 @@ func file_pontoon_meta_v1_command_proto_init() {
 	file_pontoon_meta_v1_credential_proto_init()
 	file_pontoon_meta_v1_day_proto_init()
 	file_pontoon_meta_v1_description_proto_init()
+	file_pontoon_meta_v1_identity_proto_init()
 	file_pontoon_meta_v1_join_proto_init()
 	file_pontoon_meta_v1_lifecycle_proto_init()
 	file_pontoon_meta_v1_mirror_proto_init()
@@ -7588,6 +7628,8 @@ func file_pontoon_meta_v1_command_proto_init() {
 		(*Command_SetPin)(nil),
 		(*Command_NoteAccount)(nil),
 		(*Command_ForgetAccount)(nil),
+		(*Command_ConfirmAccounts)(nil),
+		(*Command_MoveUsers)(nil),
 		(*Command_TradeToken)(nil),
 		(*Command_SwapFailedBinds)(nil),
 		(*Command_OpenSession)(nil),

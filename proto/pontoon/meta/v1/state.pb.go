@@ -290,6 +290,8 @@ const (
 	Action_ACTION_CHANGE_ACCOUNT      Action = 40
 	Action_ACTION_SUSPEND_ACCOUNT     Action = 41
 	Action_ACTION_FORGET_ACCOUNT      Action = 42
+	Action_ACTION_CONFIRM_ACCOUNT     Action = 700
+	Action_ACTION_MOVE_USER           Action = 701
 	Action_ACTION_FREEZE              Action = 43
 	Action_ACTION_END_FREEZE          Action = 44
 	Action_ACTION_CREATE_WEBHOOK      Action = 47
@@ -411,6 +413,8 @@ var (
 		40:  "ACTION_CHANGE_ACCOUNT",
 		41:  "ACTION_SUSPEND_ACCOUNT",
 		42:  "ACTION_FORGET_ACCOUNT",
+		700: "ACTION_CONFIRM_ACCOUNT",
+		701: "ACTION_MOVE_USER",
 		43:  "ACTION_FREEZE",
 		44:  "ACTION_END_FREEZE",
 		47:  "ACTION_CREATE_WEBHOOK",
@@ -526,6 +530,8 @@ var (
 		"ACTION_CHANGE_ACCOUNT":       40,
 		"ACTION_SUSPEND_ACCOUNT":      41,
 		"ACTION_FORGET_ACCOUNT":       42,
+		"ACTION_CONFIRM_ACCOUNT":      700,
+		"ACTION_MOVE_USER":            701,
 		"ACTION_FREEZE":               43,
 		"ACTION_END_FREEZE":           44,
 		"ACTION_CREATE_WEBHOOK":       47,
@@ -5920,7 +5926,7 @@ const file_pontoon_meta_v1_state_proto_rawDesc = "" +
 	"\x1aUPLOAD_OUTCOME_UNSPECIFIED\x10\x00\x12\x1c\n" +
 	"\x18UPLOAD_OUTCOME_COMMITTED\x10\x01\x12\x1c\n" +
 	"\x18UPLOAD_OUTCOME_CANCELLED\x10\x02\x12\x1a\n" +
-	"\x16UPLOAD_OUTCOME_EXPIRED\x10\x03*\x98\x17\n" +
+	"\x16UPLOAD_OUTCOME_EXPIRED\x10\x03*\xcc\x17\n" +
 	"\x06Action\x12\x16\n" +
 	"\x12ACTION_UNSPECIFIED\x10\x00\x12\x18\n" +
 	"\x14ACTION_PUSH_MANIFEST\x10\x01\x12\x1a\n" +
@@ -5967,7 +5973,9 @@ const file_pontoon_meta_v1_state_proto_rawDesc = "" +
 	"\fACTION_UNPIN\x10'\x12\x19\n" +
 	"\x15ACTION_CHANGE_ACCOUNT\x10(\x12\x1a\n" +
 	"\x16ACTION_SUSPEND_ACCOUNT\x10)\x12\x19\n" +
-	"\x15ACTION_FORGET_ACCOUNT\x10*\x12\x11\n" +
+	"\x15ACTION_FORGET_ACCOUNT\x10*\x12\x1b\n" +
+	"\x16ACTION_CONFIRM_ACCOUNT\x10\xbc\x05\x12\x15\n" +
+	"\x10ACTION_MOVE_USER\x10\xbd\x05\x12\x11\n" +
 	"\rACTION_FREEZE\x10+\x12\x15\n" +
 	"\x11ACTION_END_FREEZE\x10,\x12\x19\n" +
 	"\x15ACTION_CREATE_WEBHOOK\x10/\x12\x19\n" +

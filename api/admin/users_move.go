@@ -1,0 +1,228 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"strings"
+
+	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/policy"
+	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+// The sources of users other than identity providers.
+const sourceLocal, sourceHtpasswd = "local", "htpasswd"
+
+// plannedMove is the move of one user.
+type plannedMove struct {
+	*adminv1.UserOutcome
+	move *metav1.UserMove
+	// from and to are the sources. They are empty for a name that only has roles.
+	from, to string
+	// account and local are the user's rows before the move, and existing is the account that already has the new name. Each may be nil.
+	account, existing *metav1.Account
+	local             *metav1.User
+}
+
+func moving(moves ...*metav1.UserMove) *metav1.Command {
+	return &metav1.Command{Kind: &metav1.Command_MoveUsers{MoveUsers: &metav1.MoveUsers{Moves: moves}}}
+}
+
+func (s identityService) MoveUsers(ctx context.Context, req *adminv1.MoveUsersRequest) (*adminv1.MoveUsersResponse, error) {
+	var all []*plannedMove
+	err := s.view(ctx, func(v callerView, known accounts) error {
+		selected, err := known.selectMoves(req)
+		for _, m := range selected {
+			all = append(all, known.classifyMove(m, req, v.id.Subject))
+		}
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	out := &adminv1.MoveUsersResponse{}
+	var moves []*metav1.UserMove
+	for _, p := range all {
+		out.Users = append(out.Users, p.UserOutcome)
+		if err := skip(p.UserOutcome, s.planMove(ctx, p, out)); err != nil {
+			return nil, err
+		}
+		if p.GetOutcome() == outcomeChanged && !req.GetDryRun() {
+			moves = append(moves, p.move)
+		}
+	}
+	return out, proposeInBatches(ctx, s.ledger, moves, moving)
+}
+
+// sourceOf returns the source of a user, or "" if nobody can log in with the name.
+func (a accounts) sourceOf(subject string) string {
+	switch {
+	case a.state.User(subject) != nil:
+		return sourceLocal
+	case a.inHtpasswd(subject):
+		return sourceHtpasswd
+	}
+	return a.state.Account(subject).GetSource()
+}
+
+// selectMoves validates a request, and returns its moves with only their names.
+func (a accounts) selectMoves(req *adminv1.MoveUsersRequest) (moves []*metav1.UserMove, _ error) {
+	if (len(req.GetUsers()) == 0) == (req.GetAllFrom() == "") {
+		return nil, invalidField(metav1.Noun_NOUN_SECRET, "users", "expected either users or the source of all users to move")
+	}
+	if source := req.GetSource(); source != "" && source != sourceLocal {
+		if err := a.checkSource("source", source); err != nil {
+			return nil, err
+		}
+	}
+	for _, u := range req.GetUsers() {
+		newName := cmp.Or(u.GetNewName(), u.GetName())
+		moves = append(moves, &metav1.UserMove{Subject: userSubject(u.GetName()), NewSubject: userSubject(newName)})
+	}
+	if from := req.GetAllFrom(); from != "" {
+		for _, subject := range distinct(slices.Concat(a.subjects(), a.state.Accounts())) {
+			if a.sourceOf(subject) == from {
+				moves = append(moves, &metav1.UserMove{Subject: subject, NewSubject: subject})
+			}
+		}
+	}
+	if len(moves) == 0 {
+		return nil, invalidField(metav1.Noun_NOUN_SECRET, "all_from", "no user has the source %.80q", req.GetAllFrom())
+	}
+	return moves, meta.CheckMoveNames(moves)
+}
+
+// classifyMove reads the state of both names. It sets the outcome unless the user is to be moved.
+func (a accounts) classifyMove(m *metav1.UserMove, req *adminv1.MoveUsersRequest, caller string) *plannedMove {
+	from, to := m.GetSubject(), m.GetNewSubject()
+	outcome := &adminv1.UserOutcome{Name: strings.TrimPrefix(from, policy.KindUser), NewName: strings.TrimPrefix(to, policy.KindUser)}
+	p := &plannedMove{UserOutcome: outcome, move: m, from: a.sourceOf(from), account: a.externalAccount(from), local: a.state.User(from)}
+	taken := ""
+	if from != to {
+		taken, p.existing = a.sourceOf(to), a.externalAccount(to)
+	}
+	p.to = cmp.Or(req.GetSource(), taken, p.from)
+	m.InHtpasswd, m.Merge = p.from == sourceHtpasswd, taken != ""
+	latest, _ := a.state.FormerUser(from)
+	movedBefore := p.from == "" && from != to && latest == to
+	switch {
+	case from == to && p.from != "" && p.from == p.to, movedBefore && !a.rules.Names(from):
+		p.Outcome = outcomeUnchanged
+	case from == caller:
+		p.Detail = "you cannot move your own user: ask another admin, or use the admin socket of a node"
+	case p.account.GetAbsent() && req.GetAllFrom() != "":
+		p.Detail = "has left the directory, so only a move by name applies"
+	case m.GetMerge() && taken != p.to:
+		p.Detail = "the new name belongs to a user from " + taken
+	case m.GetMerge() && !req.GetMerge() && !movedBefore:
+		p.Detail = "the new name already has a user: if that is the same person, merge them"
+	case m.GetMerge():
+	case p.from == sourceHtpasswd && (p.to == sourceLocal || p.to == sourceHtpasswd):
+		p.Detail = "is in the htpasswd file: run `pontoon user import` first, which keeps the password"
+	case p.to == "" && from == to:
+		p.Detail = "is not a user"
+	case p.to != "" && p.to != sourceLocal && !slices.Contains(a.sources, p.to):
+		p.Detail = p.to + " is not in this node's configuration"
+	}
+	if p.GetDetail() != "" {
+		p.Outcome = outcomeSkipped
+	}
+	return p
+}
+
+// planMove completes the move of a user who has no outcome yet, and describes its effect.
+func (s identityService) planMove(ctx context.Context, p *plannedMove, out *adminv1.MoveUsersResponse) error {
+	if p.GetOutcome() != "" {
+		return nil
+	}
+	note, err := s.prepareLogin(ctx, p)
+	if err != nil {
+		return err
+	}
+	return s.view(ctx, func(v callerView, known accounts) error {
+		command := moving(p.move)
+		command.Envelope = envelope(ctx)
+		after, err := v.Suppose(command)
+		if err != nil {
+			return err
+		}
+		p.Outcome, p.Detail = outcomeChanged, cmp.Or(p.from, "no account")+" to "+cmp.Or(p.to, "no account")+note
+		if lost := v.rulesLostBy(known, p.move, after.Access()); len(lost) > 0 {
+			p.Detail += "; unless a group of the new source grants them, these rules no longer apply: " + joinFirst(lost)
+		}
+		out.Edits = append(out.Edits, v.fileEdits(p.move)...)
+		return nil
+	})
+}
+
+// prepareLogin adds the new account or local user to a move, and returns a note for the outcome. No view is open while it waits for
+// the directory.
+func (s identityService) prepareLogin(ctx context.Context, p *plannedMove) (note string, err error) {
+	switch m := p.move; {
+	case m.GetMerge() && p.existing.GetAbsent():
+		return "", meta.Refuse(metav1.Kind_KIND_CONFLICT, metav1.Noun_NOUN_SECRET,
+			"the new name is reserved for a user who has left: free it with `pontoon user delete NAME --remove-roles`")
+	case m.GetMerge():
+		note = ", merged into the existing user"
+	case p.to == "":
+	case p.to == sourceLocal:
+		if p.local.GetPassword() == nil {
+			note = ", needs `pontoon user reset NAME`"
+		}
+		err = s.identities.PrepareLocalMove(ctx, m, p.local)
+	case p.to == policy.SourceLDAP:
+		m.Account, err = s.identities.DirectoryAccount(ctx, p.GetNewName())
+	case p.to == p.from:
+		m.Account = p.account
+	default:
+		note = ", for the next person who logs in there with the name"
+		m.Account = &metav1.Account{Source: p.to}
+	}
+	return note, err
+}
+
+// rulesLostBy returns the rules that apply to a user only before a move, through the former source or its groups.
+func (v callerView) rulesLostBy(known accounts, m *metav1.UserMove, after meta.Access) []string {
+	rulesOf := func(rules *policy.Rules, id policy.Identity) []string {
+		return allNames(slices.Collect(rules.For(id, nil).Rules("")))
+	}
+	account := after.Account(m.GetNewSubject())
+	moved := policy.Identity{Subject: m.GetNewSubject(), Source: account.GetSource(), Groups: account.GetGroups()}
+	return without(rulesOf(v.rules(), v.simulateLogin(known, m.GetSubject())), rulesOf(after.Rules(), moved))
+}
+
+// fileEdits returns the entries with the former name of a move that a file may define. Those are the entries that a source manages,
+// and all entries of the access policy, because `pontoon access apply` records no source.
+func (v callerView) fileEdits(m *metav1.UserMove) (edits []*adminv1.NameEdit) {
+	from, to := m.GetSubject(), m.GetNewSubject()
+	if from == to {
+		return nil
+	}
+	add := func(kind metav1.ObjectKind, inPolicy bool, names ...string) {
+		for _, name := range names {
+			source, _ := v.ObjectSource(kind, name) // viewAsCaller returns the View's error
+			if source != "" || inPolicy {
+				edit := &adminv1.NameEdit{Source: source, Object: meta.ObjectLabel(kind, name), Subject: from, NewSubject: to}
+				edits = append(edits, edit)
+			}
+		}
+	}
+	exempts := func(p *metav1.Protection) bool {
+		return slices.Contains(p.GetMove(), from) || slices.Contains(p.GetDelete(), from)
+	}
+	p := v.rules().Policy()
+	add(metav1.ObjectKind_OBJECT_KIND_GROUP, true,
+		namesOf(p.GetGroups(), func(g *metav1.Group) bool { return slices.Contains(g.GetMembers(), from) })...)
+	add(metav1.ObjectKind_OBJECT_KIND_ACCESS_RULE, true,
+		namesOf(p.GetRules(), func(r *metav1.Rule) bool { return slices.Contains(r.GetWho(), from) })...)
+	add(metav1.ObjectKind_OBJECT_KIND_TAG_PROTECTION, true, namesOf(p.GetProtections(), exempts)...)
+	for _, project := range v.rules().ProjectsNaming(from) {
+		add(metav1.ObjectKind_OBJECT_KIND_MEMBER, false, project+"/"+from)
+		for _, name := range namesOf(v.rules().Project(project).GetProtections(), exempts) {
+			add(metav1.ObjectKind_OBJECT_KIND_IMMUTABLE_TAGS, false, project+"/"+name)
+		}
+	}
+	return edits
+}

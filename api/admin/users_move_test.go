@@ -1,0 +1,47 @@
+package admin
+
+import (
+	"context"
+	"testing"
+
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+func (listedDirectory) PrepareLocalMove(_ context.Context, m *metav1.UserMove, _ *metav1.User) error {
+	m.Local = true
+	return nil
+}
+
+func TestMoveOfASourceSkipsTheCallerAndUnknownNames(t *testing.T) {
+	f, d := newIdentityFixture(t)
+	d.ids["dev"], d.ids["root"] = "1", "2"
+	f.want("root", "MoveUsers", "{'allFrom':'htpasswd','source':'other'}", "invalid_argument")
+	f.want("root", "MoveUsers", "{'allFrom':'htpaswd','source':'ldap'}", "invalid_argument")
+	f.want("root", "MoveUsers", "{'allFrom':'htpasswd','source':'ldap'}",
+		"'dev','outcome':'changed'", "'lead','outcome':'skipped'", "your own user", "!edits")
+	if f.logIn("dev", "ldap", "3") == nil {
+		t.Error("another entry has taken the name")
+	}
+}
+
+func TestMoveNamesTheEditsAndLostRules(t *testing.T) {
+	f, _ := newIdentityFixture(t)
+	f.mustLogIn("ann", "ldap", "1")
+	f.mustLogIn("ann@corp", "corp", "2")
+	const objects = `{'source':'git','objects':[{'name':'web/user:ann','member':{'role':'admin'}},
+		{'name':'staff','accessRule':{'who':['login:ldap'],'role':'viewer','repositories':['base/**']}}]}`
+	f.want("root", "ApplyObjects", objects)
+	const move = "{'users':[{'name':'ann','newName':'ann@corp'}]"
+	f.want("root", "MoveUsers", move+"}", "already has a user")
+	f.want("root", "MoveUsers", move+",'merge':true,'source':'ldap'}", "a user from corp")
+	f.want("root", "MoveUsers", move+",'merge':true}", "no longer apply: staff", "'source':'git'", "web/user:ann", "'newSubject':'user:ann@corp'")
+	f.wantAccess("user:ann@corp", "push", "web/app", allowed)
+	f.want("root", "MoveUsers", move+"}", "unchanged")
+
+	f.want("root", "ApplyObjects", objects, "is now user:ann@corp")
+	if f.logIn("ann", "ldap", "3") == nil {
+		t.Error("another person has the roles that an unedited file has granted")
+	}
+	f.want("root", "MoveUsers", move+"}", "'changed'")
+	f.wantAccess("user:ann", "push", "web/app", notAllowed)
+}

@@ -1,0 +1,1 @@
+deniedCalls: [{method: ConfirmUsers}, {method: MoveUsers}]
