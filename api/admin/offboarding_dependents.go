@@ -137,7 +137,7 @@ func (d departure) userCredentials() (out []dependent, err error) {
 	access, now := d.Access(), time.Now().UnixNano()
 	err = access.EachUser(func(subject string, u *metav1.User) bool {
 		issuer := d.leavingActor(u.GetIssued(), u.GetCreated())
-		if issuer == "" || subject == d.subject || access.IsDisabled(subject) {
+		if issuer == "" || subject == d.subject {
 			return true
 		}
 		shown := &adminv1.Dependent{
@@ -145,10 +145,10 @@ func (d departure) userCredentials() (out []dependent, err error) {
 			Owner: issuer, State: dependentActive,
 		}
 		hasLink := access.PasswordLink(subject).GetExpires() > now
-		if hasLink && d.leavingActor(u.GetIssued()) != "" {
+		if hasLink && d.leavingActor(u.GetIssued()) != "" { // The link of a disabled user works once the user is enabled.
 			shown.Kind = dependentLink
 			out = append(out, dependent{Dependent: shown, admins: []string{policy.Everything}})
-		} else {
+		} else if !access.IsDisabled(subject) {
 			out = append(out, dependent{Dependent: shown})
 		}
 		return true

@@ -69,6 +69,14 @@ var credentialKinds = map[string]credentialKind{
 			f.want("root", "ResetPassword", "{'name':'new'}")
 		},
 	},
+	"link of a disabled user": {
+		fields: []string{"PasswordLink.sha256"}, listed: "'kind':'link','name':'new'",
+		issue: func(f *accessFixture) {
+			f.want("socket", "CreateUser", "{'name':'new','password':'p'}")
+			f.mustCommand("socket", `disable_subject {subject: "user:new" disabled: true}`)
+			f.want("root", "ResetPassword", "{'name':'new'}")
+		},
+	},
 	"used link": {
 		fields: []string{"Password.sealed", "Totp.sealed", "Totp.recovery_sha256"},
 		listed: "'kind':'user','name':'new'", warning: "created or reset (check that the right person has each account): new",
