@@ -59,9 +59,21 @@ func (a *Authenticator) checkAccount(name string, account *metav1.Account) error
 		return unauthenticated("%v", err)
 	}
 	return a.viewLocal(func(v *meta.View) error {
-		return cmp.Or(a.checkSource(v.Access(), name, account.GetSource()),
+		return cmp.Or(a.checkSource(v.Access(), name, account.GetSource()), a.checkRename(v.Access(), account),
 			checkExternalLoginsSupported(v.Access()), checkNotPreDisabled(v.Access(), policy.KindUser+name))
 	})
+}
+
+// checkRename rejects a login that would move the roles of an htpasswd user, who has the account's previous name.
+func (a *Authenticator) checkRename(access meta.Access, account *metav1.Account) error {
+	holder, err := access.Holder(account)
+	previous := strings.TrimPrefix(holder, policy.KindUser)
+	movesRoles := holder != "" && access.Identities() == nil
+	if movesRoles && a.inHtpasswd(access, previous) {
+		return unauthenticated("your previous name %s also belongs to a user of the htpasswd file: "+
+			"ask an admin to run `pontoon user delete NAME` for that name, without --remove-roles", previous)
+	}
+	return err
 }
 
 // checkNotPreDisabled rejects the first login of a user who was disabled in advance. It ignores case, because the

@@ -65,3 +65,11 @@ func TestCachedLoginDoesNotOutliveAConfirmation(t *testing.T) {
 		d.wantPull(as("dan", "d"), "belongs to another user") // the directory was asked again
 	})
 }
+
+func TestRenameTakesNoRolesFromAnHtpasswdUser(t *testing.T) {
+	withDan(t, "d", func(d *testNode, l *ledger, become func(string, string, time.Duration)) {
+		l.do("note_account {subject: 'user:ann' account {source: 'ldap' id: 'a'}}") // ann is also in the htpasswd file
+		become("anna", "a", 0)
+		d.wantPull(as("anna", "a"), "your previous name ann")
+	})
+}
