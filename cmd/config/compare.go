@@ -48,6 +48,10 @@ func (l *Loaded) Shared() map[string]string {
 			out[k.path] = fmt.Sprint(list.withoutFiles())
 		}
 	}
+	if scanners, ok := out[scannersPath]; ok { // Earlier releases report the paths of files under the plain key.
+		delete(out, scannersPath)
+		out["the list "+scannersPath] = scanners
+	}
 	out["auth"] = cmp.Or(strings.Join(l.Auth.methods, ", "), "none")
 	out["http.tls"] = l.HTTP.TLS.Mode
 	out[regionsPath] = l.sharedRegions()

@@ -69,9 +69,8 @@ func (v *validator) checkFormerSecret() {
 		return
 	}
 	v.notice("cluster.secretfile", "lacks the secret in %s, with which this node may have encrypted passwords, webhooks, remotes and "+
-		"ACME keys: append that secret to %s as the last line. Once `pontoon cluster trust` shows that it is unused, "+
-		"remove the line and delete the old file", filepath.Join(v.Cluster.DataDir, generatedSecretFile), v.SecretPath())
-	v.Warnings = append(v.Warnings, v.keys.notices[len(v.keys.notices)-1])
+		"ACME keys. If you have rotated that secret, delete the old file. Otherwise append the secret to %s as the last line, "+
+		"until `pontoon cluster trust` shows that it is unused", filepath.Join(v.Cluster.DataDir, generatedSecretFile), v.SecretPath())
 }
 
 // Secrets reads the cluster secrets. If cluster.secretfile is not set, the first call generates one.

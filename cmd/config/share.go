@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"syscall"
 
 	"go.yaml.in/yaml/v3"
 
@@ -37,10 +38,16 @@ type BundleFile struct {
 	Content []byte `json:"content"`
 }
 
-// existsAt reports whether this host has a regular file with the same content at an absolute path.
+// existsAt reports whether this host has a regular file with the same content at an absolute path. A file that only root can read
+// does not count, because the service runs as another user.
 func (f BundleFile) existsAt(path string) bool {
 	info, err := os.Stat(path)
 	if err != nil || !filepath.IsAbs(path) || !info.Mode().IsRegular() || info.Size() != int64(len(f.Content)) {
+		return false
+	}
+	owner, _ := info.Sys().(*syscall.Stat_t)
+	belongsToRoot := owner != nil && owner.Uid == 0 && owner.Gid == 0
+	if belongsToRoot && info.Mode().Perm()&0o004 == 0 {
 		return false
 	}
 	content, err := os.ReadFile(path)

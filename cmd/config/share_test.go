@@ -175,13 +175,20 @@ func TestJoiningNodeKeepsThePathOfASharedFile(t *testing.T) {
 		t.Fatal(err)
 	}
 	write("tls.key", "two")
+	if err := os.Chmod(filepath.Join(mount, "users"), 0o644); err != nil {
+		t.Fatal(err)
+	}
+	want := "[secret tls.key]"
+	if os.Geteuid() == 0 { // The service could not read the certificate.
+		want = "[secret tls.crt tls.key]"
+	}
 	body, files, err := shared.Localize("/etc/pontoon", "192.0.2.14", nil)
 	var copied []string
 	for _, f := range files {
 		copied = append(copied, f.Name)
 	}
 	slices.Sort(copied)
-	if err != nil || fmt.Sprint(copied) != "[secret tls.key]" || !strings.Contains(string(body), mount+"/users") {
+	if err != nil || fmt.Sprint(copied) != want || !strings.Contains(string(body), mount+"/users") {
 		t.Errorf("got the copies %v, %v, and\n%s", copied, err, body)
 	}
 }

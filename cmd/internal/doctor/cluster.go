@@ -124,6 +124,9 @@ func (n *Node) SettingDifferences(ctx context.Context, members []*adminv1.Member
 	return differences
 }
 
+// settingsOnlyVersion is the command version of the first release that can report its settings without a full checkup.
+const settingsOnlyVersion = 11
+
 // collectSettings requests the shared settings of the members.
 func (n *Node) collectSettings(ctx context.Context, members []*adminv1.Member) []memberResult {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
@@ -133,7 +136,7 @@ func (n *Node) collectSettings(ctx context.Context, members []*adminv1.Member) [
 		switch {
 		case m.GetId() == n.Cluster.ID():
 			result.checkup = &checkupv1.CheckupResponse{Shared: n.sharedSettings(ctx)}
-		case m.GetReachable():
+		case m.GetReachable() && m.GetMaxVersion() >= settingsOnlyVersion:
 			peer, err := n.dial(m.GetId())
 			result.err = err
 			if err == nil {
