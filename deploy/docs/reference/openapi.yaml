@@ -44,6 +44,8 @@ tags:
     description: FeedService streams the changes to repositories in log order. Every node returns the same events.
   - name: HistoryService
     description: HistoryService lists and restores the previous values of tags. A "repositories" field is a name, or a pattern as in access rules. A pattern selects only the repositories for which the caller has permission.
+  - name: IdentityService
+    description: IdentityService decides which person a user name belongs to. Its methods need a registry-wide admin.
   - name: JoinTokenService
     description: JoinTokenService manages join tokens. With a token, one new host can fetch the configuration and the cluster secret from the cluster port of a node.
   - name: LockService
@@ -78,6 +80,8 @@ tags:
     description: ProjectService manages projects, and their members, robots and immutable tags. These are not part of the policy that AccessService.ApplyPolicy replaces. Changes need command version 10, and also work for a project that exists only through its repositories or access rules. BrowseService lists projects, and AccessService lists, rotates and removes robots.
   - name: ProtectionService
     description: ProtectionService verifies that the registry can be recovered. Any node accepts the call.
+  - name: ProviderService
+    description: ProviderService finds the names in this registry of users and groups that another registry knows from the same identity provider. It requires the registry-wide auditor or admin role. A method fails with failed_precondition if the node lacks the provider.
   - name: ProxyService
     description: 'ProxyService manages pull-through caches: patterns of repositories that fetch missing content from another registry.'
   - name: QuotaService
@@ -1225,6 +1229,50 @@ paths:
           content:
             application/json:
               schema: {$ref: '#/components/schemas/connect.Error'}
+  /pontoon.admin.v1.IdentityService/ConfirmUsers:
+    post:
+      operationId: IdentityService_ConfirmUsers
+      tags: [IdentityService]
+      summary: ConfirmUsers
+      description: 'ConfirmUsers declares that the people who now have these names at their identity provider are the same users as before, although their IDs have changed. They keep their roles, tokens and objects. Permission: `administer` on all repositories.'
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: {$ref: '#/components/schemas/pontoon.admin.v1.ConfirmUsersRequest'}
+      responses:
+        "200":
+          description: Success
+          content:
+            application/json:
+              schema: {$ref: '#/components/schemas/pontoon.admin.v1.ConfirmUsersResponse'}
+        default:
+          description: Error
+          content:
+            application/json:
+              schema: {$ref: '#/components/schemas/connect.Error'}
+  /pontoon.admin.v1.IdentityService/MoveUsers:
+    post:
+      operationId: IdentityService_MoveUsers
+      tags: [IdentityService]
+      summary: MoveUsers
+      description: 'MoveUsers changes the names or the source of users. They keep their roles and objects. Their sessions, personal access tokens and former logins end. Permission: `administer` on all repositories.'
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: {$ref: '#/components/schemas/pontoon.admin.v1.MoveUsersRequest'}
+      responses:
+        "200":
+          description: Success
+          content:
+            application/json:
+              schema: {$ref: '#/components/schemas/pontoon.admin.v1.MoveUsersResponse'}
+        default:
+          description: Error
+          content:
+            application/json:
+              schema: {$ref: '#/components/schemas/connect.Error'}
   /pontoon.admin.v1.JoinTokenService/CreateJoinToken:
     post:
       operationId: JoinTokenService_CreateJoinToken
@@ -2320,6 +2368,50 @@ paths:
           content:
             application/connect+json:
               schema: {type: string, format: binary, description: 'A frame for each pontoon.admin.v1.VerifyProtectionResponse, and a last frame with the flags 2. A frame has a byte of flags, a 4-byte big-endian length, and JSON.'}
+        default:
+          description: Error
+          content:
+            application/json:
+              schema: {$ref: '#/components/schemas/connect.Error'}
+  /pontoon.admin.v1.ProviderService/ResolveGroup:
+    post:
+      operationId: ProviderService_ResolveGroup
+      tags: [ProviderService]
+      summary: ResolveGroup
+      description: 'ResolveGroup looks up a group in the LDAP directory, or names a group of an OIDC issuer. Permission: `review` on all repositories. Read-only.'
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: {$ref: '#/components/schemas/pontoon.admin.v1.ResolveGroupRequest'}
+      responses:
+        "200":
+          description: Success
+          content:
+            application/json:
+              schema: {$ref: '#/components/schemas/pontoon.admin.v1.ResolveGroupResponse'}
+        default:
+          description: Error
+          content:
+            application/json:
+              schema: {$ref: '#/components/schemas/connect.Error'}
+  /pontoon.admin.v1.ProviderService/ResolveUser:
+    post:
+      operationId: ProviderService_ResolveUser
+      tags: [ProviderService]
+      summary: ResolveUser
+      description: 'ResolveUser looks up a user in the LDAP directory, or by OIDC subject. Permission: `review` on all repositories. Read-only.'
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: {$ref: '#/components/schemas/pontoon.admin.v1.ResolveUserRequest'}
+      responses:
+        "200":
+          description: Success
+          content:
+            application/json:
+              schema: {$ref: '#/components/schemas/pontoon.admin.v1.ResolveUserResponse'}
         default:
           description: Error
           content:
@@ -4795,6 +4887,24 @@ components:
           items: {type: string}
         workingDirectory:
           type: string
+    pontoon.admin.v1.ConfirmUsersRequest:
+      type: object
+      properties:
+        allFrom:
+          type: string
+          description: 'Instead of names: ldap or the name of an issuer. Selects its users, except those who left the directory over a day ago.'
+        dryRun:
+          type: boolean
+        names:
+          type: array
+          description: The users' names, without the prefix "user:".
+          items: {type: string}
+    pontoon.admin.v1.ConfirmUsersResponse:
+      type: object
+      properties:
+        users:
+          type: array
+          items: {$ref: '#/components/schemas/pontoon.admin.v1.UserOutcome'}
     pontoon.admin.v1.CreateJoinTokenRequest:
       type: object
       properties:
@@ -5094,10 +5204,10 @@ components:
           description: The repositories of a replication rule or webhook, the ID of a secret, the claims of a mapping, or the URL of a remote.
         kind:
           type: string
-          description: 'One of: - mirror, webhook: a replication rule or a webhook. - secret: a robot''s secret. - trust: a robot''s mapping of ID tokens. - remote: a remote with a password or a client certificate.'
+          description: 'One of: - mirror, webhook: a replication rule or a webhook. - secret: a robot''s secret. - trust: a robot''s mapping of ID tokens. - remote: a remote with a password or a client certificate. - link: a local user''s unused invitation or reset link. - user: a local user whom the subject created, or whose link the subject has seen.'
         name:
           type: string
-          description: The name of the object. For a secret or a mapping, the name of the robot.
+          description: The name of the object. For a secret or a mapping, the name of the robot. For a link, the name of its user.
         owner:
           type: string
           description: The subject whose permissions a replication rule or webhook uses, or who is responsible for a credential.
@@ -6086,7 +6196,7 @@ components:
         expires:
           type: string
           format: date-time
-          description: For a robot. Absent means never.
+          description: For a robot, absent means never. A CLI secret ends at this time if that is earlier than the end of its lifetime.
         fullName:
           type: string
         groups:
@@ -7720,6 +7830,47 @@ components:
           type: string
         version:
           type: string
+    pontoon.admin.v1.MoveUsersRequest:
+      type: object
+      properties:
+        allFrom:
+          type: string
+          description: 'Instead of users: local, htpasswd, ldap or the name of an issuer. Selects all users of that source.'
+        dryRun:
+          type: boolean
+        merge:
+          type: boolean
+          description: If a new name already has a user, give the roles and objects to that user.
+        source:
+          type: string
+          description: 'The new source: local, ldap or the name of an issuer. If empty, each user keeps the source.'
+        users:
+          type: array
+          items: {$ref: '#/components/schemas/pontoon.admin.v1.UserNames'}
+    pontoon.admin.v1.MoveUsersResponse:
+      type: object
+      properties:
+        edits:
+          type: array
+          description: The edits without which the next apply would grant roles to the former names again.
+          items: {$ref: '#/components/schemas/pontoon.admin.v1.NameEdit'}
+        users:
+          type: array
+          items: {$ref: '#/components/schemas/pontoon.admin.v1.UserOutcome'}
+    pontoon.admin.v1.NameEdit:
+      type: object
+      description: NameEdit is the replacement of a user's name in the file that defines an object.
+      properties:
+        newSubject:
+          type: string
+        object:
+          type: string
+          description: The kind and the name of the object.
+        source:
+          type: string
+          description: The source that manages the object. Empty for an entry of the access rules without one.
+        subject:
+          type: string
     pontoon.admin.v1.NodeStatus:
       type: object
       description: NodeStatus describes the responding node.
@@ -8018,7 +8169,7 @@ components:
           description: 'For deleting: also remove the name from all projects, groups and rules. A local user''s roles are always removed.'
         revoke:
           type: boolean
-          description: Revoke the robot secrets and mappings that the subject created. Without hand_over, also stop the subject's replication rules and webhooks until an admin updates them or hands them over.
+          description: Revoke the robot secrets, mappings and password links that the subject created. Without hand_over, also stop the subject's replication rules and webhooks until an admin updates them or hands them over.
         subject:
           type: string
           description: user:NAME, or any member that is to be removed.
@@ -9214,7 +9365,7 @@ components:
           description: Changes nothing.
         force:
           type: boolean
-          description: Removes the store even if the region has members. Those that use the store stop being ready.
+          description: Removes the store even if it has the only backups, or the region has members. Those that use the store stop being ready.
         region:
           type: string
     pontoon.admin.v1.RemoveRegionResponse:
@@ -9589,6 +9740,62 @@ components:
         warnings:
           type: array
           items: {type: string}
+    pontoon.admin.v1.ResolveGroupRequest:
+      type: object
+      properties:
+        dn:
+          type: string
+          description: 'For LDAP: the group''s DN. Empty selects OIDC.'
+        issuer:
+          type: string
+          description: 'For OIDC: the URL of an issuer in auth.oidc, and the group''s name in its tokens.'
+        name:
+          type: string
+    pontoon.admin.v1.ResolveGroupResponse:
+      type: object
+      properties:
+        name:
+          type: string
+          description: The group's name in this registry. Empty if auth.ldap.groups does not select the entry.
+        otherDns:
+          type: array
+          description: The DNs of other groups that have the same name, and therefore the same roles.
+          items: {type: string}
+    pontoon.admin.v1.ResolveUserRequest:
+      type: object
+      properties:
+        membershipAttribute:
+          type: string
+          description: 'For LDAP: the attribute of the user''s entry that lists groups. Defaults to memberOf.'
+        name:
+          type: string
+          description: For LDAP, the value of name_attribute. For OIDC, the name to use if the user has no account yet.
+        nameAttribute:
+          type: string
+          description: 'For LDAP: uid, cn, mail, sAMAccountName, userPrincipalName, or the default, auth.ldap.users.attribute.'
+        subiss:
+          type: string
+          description: 'For OIDC: the subject, directly followed by the URL of an issuer in auth.oidc. Empty selects LDAP.'
+    pontoon.admin.v1.ResolveUserResponse:
+      type: object
+      properties:
+        groups:
+          type: array
+          description: 'For LDAP: the names of the groups that a login would have.'
+          items: {type: string}
+        hasAccount:
+          type: boolean
+          description: True if the user has an account, which ties the name to the provider's ID.
+        memberOf:
+          type: array
+          description: 'For LDAP: the DNs in membership_attribute that are in the domain of auth.ldap.users.base.'
+          items: {type: string}
+        name:
+          type: string
+          description: The user's name in this registry. Empty if the directory has no such user, has several, or does not admit the user.
+        nameTaken:
+          type: boolean
+          description: True if the name belongs to another user of this registry.
     pontoon.admin.v1.Restorable:
       type: object
       description: Restorable is a point to which the cluster can be restored.
@@ -11127,6 +11334,9 @@ components:
         absent:
           type: boolean
           description: True if the user is no longer in the directory.
+        awaitsLogin:
+          type: boolean
+          description: True if an admin has assigned the name to the next person who logs in with it at the source.
         disabled:
           type: boolean
         groups:
@@ -11142,6 +11352,9 @@ components:
           description: Set for a local user.
         name:
           type: string
+        renamedTo:
+          type: string
+          description: 'Set for a former name that is reserved: the present name of its user.'
         source:
           type: string
           description: ldap or the name of an issuer, for a user of an external identity provider.
@@ -11149,6 +11362,30 @@ components:
           type: integer
           format: int32
           description: The number of personal tokens that have not expired or been revoked.
+    pontoon.admin.v1.UserNames:
+      type: object
+      description: UserNames has the present and the new name of a user, without the prefix "user:".
+      properties:
+        name:
+          type: string
+        newName:
+          type: string
+          description: If empty, the user keeps the name.
+    pontoon.admin.v1.UserOutcome:
+      type: object
+      description: UserOutcome is the result for one user.
+      properties:
+        detail:
+          type: string
+          description: What changes, or why the user is skipped.
+        name:
+          type: string
+        newName:
+          type: string
+          description: 'For a move: the new name, which may equal name.'
+        outcome:
+          type: string
+          description: One of changed, unchanged or skipped.
     pontoon.admin.v1.UserRole:
       type: object
       description: UserRole is a role that one rule or membership gives to a user.
@@ -11536,6 +11773,9 @@ components:
         exceptTags:
           type: array
           items: {type: string}
+        httpProxy:
+          type: boolean
+          description: Connect through the proxy in the node's HTTPS_PROXY or HTTP_PROXY. Only a registry-wide admin can save such a webhook.
         tags:
           type: array
           description: Tag patterns. An event with a tag is sent if it matches tags, or tags is empty, and does not match except_tags.
@@ -11565,6 +11805,9 @@ components:
         headers:
           allOf: [{$ref: '#/components/schemas/pontoon.admin.v1.ObjectSecret'}]
           description: 'Additional request headers, one "Name: value" on each line.'
+        httpProxy:
+          type: boolean
+          description: Connect through the proxy in the node's HTTPS_PROXY or HTTP_PROXY. Only a registry-wide admin can save such a webhook.
         repositories:
           type: string
           description: A repository name or pattern.
