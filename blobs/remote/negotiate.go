@@ -69,7 +69,10 @@ func (n *negotiation) attempt(ctx context.Context) (_ *response, again bool, err
 	creds, err := n.authenticate(ctx, n.chal, n.refused)
 	if err != nil {
 		resp, again, err := n.afterLoginError(ctx, err)
-		return resp, again || (err != nil && n.fallBackToBasic(ctx)), err
+		if err != nil && !again && !errors.Is(err, ErrLimited) {
+			again = n.fallBackToBasic(ctx)
+		}
+		return resp, again, err
 	}
 	resp, err := n.send(ctx, n.r, creds)
 	if err != nil || resp.StatusCode/100 == 2 {

@@ -21,6 +21,7 @@ func TestHarborIsUsedWithoutItsFormerTokenServer(t *testing.T) {
 		{"harbor-registry", password, http.StatusUnauthorized, nil},
 		{"harbor-registry", password, http.StatusBadGateway, nil},
 		{"harbor-registry", "wrong", http.StatusUnauthorized, remote.ErrDenied},
+		{"harbor-registry", password, http.StatusTooManyRequests, remote.ErrLimited},
 		{"other", password, http.StatusBadGateway, remote.ErrUnavailable},
 	} {
 		registry := remotetest.New(remotetest.Options{User: user, Password: password})
