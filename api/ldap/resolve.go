@@ -17,7 +17,7 @@ import (
 var loginAttributes = []string{"uid", "cn", "mail", "sAMAccountName", "userPrincipalName"}
 
 // ResolveUser finds the user whose attribute has a value. It also returns the DNs in the user's attribute membership, if they are
-// in the users' domain. The Person is empty if no such user can log in, or if there are several.
+// in the users' domain or the groups' base. The Person is empty if no such user can log in, or if there are several.
 func (d *Directory) ResolveUser(ctx context.Context, attribute, value, membership string) (_ auth.Person, memberOf []string, _ error) {
 	users := d.cfg.Users
 	attribute, membership = cmp.Or(attribute, users.Attribute), cmp.Or(membership, "memberOf")
@@ -47,17 +47,24 @@ func (d *Directory) ResolveUser(ctx context.Context, attribute, value, membershi
 	if errors.Is(err, auth.ErrUnavailable) {
 		return auth.Person{}, nil, err
 	}
-	domain := parseDNOrEmpty(domainOf(users.Base))
-	return p, slices.DeleteFunc(memberOf, func(dn string) bool { return !domain.AncestorOfFold(parseDNOrEmpty(dn)) }), nil
+	return p, slices.DeleteFunc(memberOf, func(dn string) bool { return !d.cfg.mayBeGroup(dn) }), nil
+}
+
+// mayBeGroup reports whether a DN is in the groups' base or the users' domain. Without dc components, the domain is only the users' base.
+func (c Config) mayBeGroup(dn string) bool {
+	return isWithin(dn, c.Groups.Base) || isWithin(dn, domainOf(c.Users.Base))
+}
+
+// isWithin reports whether dn is base or below it. An empty base contains nothing.
+func isWithin(dn, base string) bool {
+	parent, entry := parseDNOrEmpty(base), parseDNOrEmpty(dn)
+	return base != "" && (parent.AncestorOfFold(entry) || parent.EqualFold(entry))
 }
 
 // ResolveGroup returns the name that logins give to the group with a DN, and the DNs of the other groups with that name. The name is
 // empty if Config.Groups does not select the entry.
 func (d *Directory) ResolveGroup(ctx context.Context, dn string) (name string, others []string, err error) {
-	groups := d.cfg.Groups
-	base, wanted := parseDNOrEmpty(groups.Base), parseDNOrEmpty(dn)
-	inBase := base.AncestorOfFold(wanted) || base.EqualFold(wanted)
-	if groups.Base == "" || !inBase {
+	if !isWithin(dn, d.cfg.Groups.Base) {
 		return "", nil, nil
 	}
 	_, err = d.query(ctx, func(c *conn) (_ auth.Person, err error) {
