@@ -47,8 +47,7 @@ func newServices(c Config) []service {
 		serve(adminv1connect.NewOldStoreServiceHandler)(newOldStoreService(c)),
 		serve(adminv1connect.NewPackageServiceHandler)(newPackageService(c)),
 		serve(adminv1connect.NewPermissionServiceHandler)(permissionService{newAccessService(c)}),
-		serve(adminv1connect.NewProviderServiceHandler)(
-			cmp.Or[adminv1connect.ProviderServiceHandler](c.Providers, adminv1connect.UnimplementedProviderServiceHandler{})),
+		serve(adminv1connect.NewProviderServiceHandler)(newProviderService(c)),
 		serve(adminv1connect.NewPinServiceHandler)(pinService{c.Ledger}),
 		serve(adminv1connect.NewMinAgeServiceHandler)(minAgeService{c.Ledger}),
 		serve(adminv1connect.NewProjectServiceHandler)(newProjectService(c)),
