@@ -127,7 +127,8 @@ func (j credentialImport) convert(ctx context.Context) (changes []*metav1.Creden
 			return nil, err
 		}
 	}
-	j.warn("without Harbor's key file, the CLI secrets of these users stay valid even if Harbor has replaced them", unchecked)
+	j.warn("the CLI secrets of these users were skipped, or need Harbor's key file. "+
+		"Those of an earlier import stay valid even if Harbor has replaced them", unchecked)
 	var removals []*metav1.CredentialChange
 	for _, label := range slices.Sorted(maps.Keys(missing)) {
 		if old := missing[label]; !old.GetRemoved() {

@@ -150,14 +150,10 @@ func (a *Authenticator) convertCLISecret(
 		}
 	}
 	hash := a.importedHash(old)
-	switch {
-	case old.GetSourceId() != from.GetId(), !hash.Matches(secret):
+	if old.GetSourceId() == from.GetId() && hash.Matches(secret) {
+		row.Expires = old.GetExpires() // a repeated import extends nothing
+	} else {
 		hash = passwords.NewHarborSecret(secret)
-	case old.GetExpires() > old.GetImported().GetWallTime(): // a repeated import extends no secret that was valid
-		row.Expires = old.GetExpires()
-	}
-	if from.GetExpires() != nil {
-		row.Expires = min(row.GetExpires(), wallTime(from.GetExpires()))
 	}
 	return a.sealSecret(row, old, hash)
 }

@@ -24,7 +24,7 @@ func newImportHarbor(a *app) *cobra.Command {
 		newImportHarborCredentials(a), newImportHarborWebhookSecrets(a), newImportHarborCompare(a), newImportHarborLogins(a))
 	cmd.Long = "Read the API of Harbor 2, and write files for `pontoon apply`. This changes neither registry. HARBOR is HOST[:PORT], or\n" +
 		"http://HOST[:PORT] without TLS. First run `docker login` there as a system admin. If Harbor uses LDAP or OIDC, a node\n" +
-		"with the same provider looks up the users and groups.\n\n" +
+		"with the same provider looks up the users and groups. Without such a node, their names are unverified.\n\n" +
 		"  DIR/access      projects, members, groups and robots\n" +
 		"  DIR/settings    quotas, immutable tags, inactive retention, vulnerability policies, exemptions, descriptions, webhooks,\n" +
 		"                  remotes, caches and replication rules. Apply these after the last import of the images\n" +
@@ -69,6 +69,7 @@ func (a *app) convertHarbor(cmd *cobra.Command, client *harbor.Client, dir, caFi
 		return fmt.Errorf("write the files: %w", err)
 	}
 	report := result.Report()
+	verb.Warn(a.err, report.Warnings())
 	if a.wantsJSON() {
 		return a.showJSON(report)
 	}

@@ -133,6 +133,14 @@ func (a *app) writeHarborComparison(w io.Writer, r *harborcompare.Report, config
 // comparedRegistry implements harborcompare.Pontoon with the admin API.
 type comparedRegistry struct{ nodeResolver }
 
+func (r comparedRegistry) Remotes(ctx context.Context) ([]*adminv1.Remote, error) {
+	res, err := call(ctx, r.a, remoteService, remoteClient.ListRemotes, &adminv1.ListRemotesRequest{})
+	if connect.CodeOf(err) == connect.CodePermissionDenied { // CheckRemote reports the denial for each remote
+		return nil, nil
+	}
+	return res.GetRemotes(), err
+}
+
 func (r comparedRegistry) CheckRemote(ctx context.Context, name string) (string, error) {
 	if err := r.calls.Acquire(ctx, 1); err != nil {
 		return "", err

@@ -67,7 +67,7 @@ dump changes nothing. If some credentials cannot be imported, the command import
 	flags.StringVar(&c.oidcSuffix, "oidc-suffix", "", "name OIDC users NAME@`ISSUER`, as in the access files (default: by email address)")
 	flags.Var(newDurationFlag(&c.lifetime, 90*24*time.Hour), "cli-secret-lifetime", "how long newly imported CLI secrets stay valid")
 	flags.Var(newDurationFlag(&c.maxIdle, 30*24*time.Hour), "cli-secret-max-idle",
-		"import a CLI secret as expired if its user has not used Harbor for this long")
+		"skip a CLI secret if its user has not used Harbor for this long")
 	flags.StringVar(&c.source, "source", "harbor", "a `NAME` for this Harbor, if you import several")
 	flags.BoolVar(&c.allowOlder, "allow-older", false, "accept a dump that is older than an imported one")
 	flags.BoolVar(&c.dryRun, "dry-run", false, "show what would be imported without changing anything")
@@ -99,10 +99,6 @@ func (c *credentialImport) run(ctx context.Context, path string) error {
 		})
 	}
 	res.Outcomes = append(res.Outcomes, found.Skipped...)
-	if len(found.Idle) > 0 {
-		res.Warnings = append(res.Warnings, "these users may have left, so their CLI secrets are imported as expired "+
-			"(see --cli-secret-max-idle): "+verb.Cell(found.Idle...))
-	}
 	if len(found.WithoutGroups) > 0 {
 		res.Warnings = append(res.Warnings, "the stored ID tokens of these users list no groups, so their CLI secrets lack "+
 			"the roles of groups until they sign in to Pontoon: "+verb.Cell(found.WithoutGroups...))

@@ -6,8 +6,10 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
+	"net/http/httptest"
 	"net/url"
 	"os"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -105,6 +107,27 @@ func TestHarborsLDAPAccountsAreResolvedInTheDirectory(t *testing.T) {
 	r.apply("access", "nothing to change")
 }
 
+func TestHarborsLDAPGroupsKeepTheirRolesWithoutASuitableNode(t *testing.T) {
+	r := newCutOverRig(t, "ldap")
+	released := httptest.NewServer(http.NotFoundHandler())
+	defer released.Close()
+	for flags, reason := range map[string]string{
+		"":                           "auth.ldap is not configured",
+		"--socket DIR/missing":       "no node runs here",
+		"--registry " + released.URL: "cannot be looked up",
+	} {
+		r.output = ""
+		r.expect("", "import harbor HARBOR --dir DIR/files "+flags, exitOK, "(?s)LDAP groups are unverified.*"+reason)
+		if !regexp.MustCompile("warning: .*LDAP groups are unverified.*\n.*" + reason).MatchString(r.output) {
+			t.Errorf("%s: got no warning in\n%s", flags, r.output)
+		}
+		file, err := os.ReadFile(r.dir + "/files/access/projects/team.yml")
+		if err != nil || !strings.Contains(string(file), "group:developers") {
+			t.Errorf("%s: got %s, %v", flags, file, err)
+		}
+	}
+}
+
 func TestHarborComparisonOfAnOlderVersion(t *testing.T) {
 	r := newCutOverRig(t, "v2.7")
 	r.applyAccess()
@@ -131,6 +154,12 @@ func TestHarborComparisonLogsInToTheRemotes(t *testing.T) {
 	r.wantNew("--only remotes", "remote-failing "+dr+": healthy / …are wrong…")
 	r.expect("", "import harbor compare HARBOR --only remotes --exclude-remote anonymous --exclude-remote "+dr, exitOK,
 		"^compared 1 remote: 0 differences, 0 not verified")
+
+	const registries = "/registries?sort=id&" + harborFirstPage
+	r.harbor.Edit(registries, `"credential":\{\}`, `"credential":{"access_key":"puller"}`)
+	r.wantNew("--only remotes", "remote-different anonymous: … with a login / … without a login")
+	r.harbor.Edit(registries, `("type":"docker-registry".*?"url":")[^"]*`, "${1}https://moved.test/")
+	r.wantNew("--only remotes", "remote-different upstream: https://moved.test with a login / http://… with a login")
 }
 
 // oidcRig has a node that trusts the OIDC issuer of the recording oidc.
@@ -174,21 +203,20 @@ func (r oidcRig) signIn(sub, email string, status int) {
 	}
 }
 
-func TestCLISecretOfAnIdleHarborUserIsImportedAsExpired(t *testing.T) {
-	const secret = "Chosen-Cli-Secret1oona"
+func TestCLISecretOfAnIdleHarborUserIsSkipped(t *testing.T) {
+	const secret, skipped = "Chosen-Cli-Secret1oona", `skipped +cli-secret +oona .*idle since .*--cli-secret-max-idle`
 	r := newOIDCRig(t)
 	r.applyAccess()
-	r.expect(r.dump("oidc"), importOIDCSecrets+"1s", exitOK, "6 imported")
+	r.expect(r.dump("oidc"), importOIDCSecrets+"1s", exitFailure, "(?s)"+skipped+".*2 imported.* 4 skipped")
 	r.wantLogin("oona", secret, http.StatusUnauthorized)
-	r.expect("", "import harbor compare HARBOR --only access", exitFailure, `login-revoked +user:oona@example.com .*credential is expired`)
-	r.signIn("newcomer", "omar@example.com", http.StatusUnauthorized)
-	r.expect(r.dump("oidc"), importOIDCSecrets+"1s", exitOK, "6 unchanged")
 
-	r.expect(r.dump("oidc"), importOIDCSecrets+"36500d", exitOK, "4 updated")
+	r.expect(r.dump("oidc"), importOIDCSecrets+"36500d", exitOK, "4 imported")
 	r.wantLogin("oona", secret, http.StatusOK)
-	r.expect(r.dump("oidc"), importOIDCSecrets+"36500d", exitOK, "6 unchanged")
-	r.expect(r.dump("oidc"), importOIDCSecrets+"1s", exitOK, "4 updated")
-	r.wantLogin("oona", secret, http.StatusUnauthorized)
+	r.signIn("newcomer", "omar@example.com", http.StatusUnauthorized)
+
+	// After the switch, all users are idle in Harbor.
+	r.expect(r.dump("oidc"), importOIDCSecrets+"1s", exitFailure, "0 updated, 0 revoked")
+	r.wantLogin("oona", secret, http.StatusOK)
 }
 
 func TestHarborsOIDCUsersAreFoundBySubject(t *testing.T) {

@@ -24,13 +24,17 @@ const maxParallelCalls = 4
 type nodeResolver struct {
 	a     *app
 	calls *semaphore.Weighted
-	// connect sets up the connection that parallel calls share. It is not called for a Harbor with local users, which needs no node.
+	// connect sets up the connection that parallel calls share, and checks that a node responds.
+	// It is not called for a Harbor with local users, which needs no node.
 	connect func() error
 }
 
 func (a *app) newResolver(ctx context.Context) nodeResolver {
 	return nodeResolver{a, semaphore.NewWeighted(maxParallelCalls), sync.OnceValue(func() error {
-		_, err := a.connect(ctx)
+		_, err := call(ctx, a, providerService, providerClient.ResolveGroup, &adminv1.ResolveGroupRequest{})
+		if connect.IsWireError(err) || connect.CodeOf(err) == connect.CodeUnimplemented {
+			return nil
+		}
 		return err
 	})}
 }
@@ -46,8 +50,8 @@ func (r nodeResolver) ResolveGroup(ctx context.Context, req *adminv1.ResolveGrou
 func resolveIdentity[Req, Res any](
 	ctx context.Context, r nodeResolver, method func(providerClient, context.Context, *Req) (*Res, error), req *Req,
 ) (*Res, error) {
-	if r.connect() != nil {
-		return nil, fmt.Errorf("%w without a running node", harbor.ErrUnresolved)
+	if err := r.connect(); err != nil {
+		return nil, fmt.Errorf("%w: %s", harbor.ErrUnresolved, errorMessage(err))
 	}
 	if err := r.calls.Acquire(ctx, 1); err != nil {
 		return nil, err
@@ -55,7 +59,7 @@ func resolveIdentity[Req, Res any](
 	defer r.calls.Release(1)
 	res, err := call(ctx, r.a, providerService, method, req)
 	switch connect.CodeOf(err) {
-	case connect.CodeFailedPrecondition:
+	case connect.CodeFailedPrecondition, connect.CodePermissionDenied, connect.CodeUnauthenticated:
 		return nil, fmt.Errorf("%w: %s", harbor.ErrUnresolved, errorMessage(err))
 	case connect.CodeUnimplemented:
 		return nil, fmt.Errorf("%w: the node has no logins, or runs an earlier release", harbor.ErrUnresolved)

@@ -6,6 +6,8 @@ import (
 	"regexp"
 	"strings"
 
+	"github.com/go-ldap/ldap/v3"
+
 	"github.com/pontoon-registry/pontoon/meta/policy"
 )
 
@@ -38,8 +40,8 @@ func UserSubject(name string) string {
 	return policy.KindUser + mapName(name, policy.CheckSubject(policy.KindUser+name) == nil)
 }
 
-// OIDCUserSubject returns the subject that an OIDC user has until the first login to Pontoon, which moves the account to the name
-// that the issuer sends. It is the email address or, with a suffix, NAME@SUFFIX. A user with neither gets a name that no login has.
+// OIDCUserSubject returns the subject of an OIDC user who has no account in Pontoon. It is the email address or, with a suffix,
+// NAME@SUFFIX. A user with neither gets a name that no login has.
 func OIDCUserSubject(name, email, suffix string) string {
 	switch {
 	case suffix != "":
@@ -53,6 +55,20 @@ func OIDCUserSubject(name, email, suffix string) string {
 // GroupSubject returns the principal of a group.
 func GroupSubject(name string) string {
 	return policy.KindGroup + mapName(name, policy.CheckMember(policy.KindGroup+name, "viewer") == nil)
+}
+
+// LikelyName returns the name that a group has in Pontoon's default configuration. For an LDAP group, that is the first value of
+// its DN, so two groups can have the same name.
+func (g Group) LikelyName() string {
+	dn, err := ldap.ParseDN(g.DN)
+	if err != nil || len(dn.RDNs) == 0 || len(dn.RDNs[0].Attributes) == 0 {
+		return g.Name
+	}
+	first := dn.RDNs[0].Attributes[0].Value
+	if strings.EqualFold(first, g.Name) { // Harbor stores the DN in lower case, so the label has the better spelling
+		return g.Name
+	}
+	return first
 }
 
 // RobotSubject returns the subject of a Harbor robot. name is as in Harbor's database, without the prefix: PROJECT+NAME, or NAME

@@ -40,6 +40,7 @@ const (
 	permissionExtra   = "permission-extra"
 	scanMissing       = "scan-missing"
 	remoteMissing     = "remote-missing"
+	remoteDifferent   = "remote-different"
 	remoteFailing     = "remote-failing"
 	chartsMissing     = "charts-missing"
 	cacheDifferent    = "cache-different"
@@ -57,7 +58,7 @@ const (
 // kindOrder starts with the access that a return to Harbor would restore.
 var kindOrder = []string{
 	loginRevoked, loginMissing, permissionMissing, loginDifferent, loginExtra, permissionExtra, scanMissing,
-	remoteMissing, remoteFailing, chartsMissing,
+	remoteMissing, remoteDifferent, remoteFailing, chartsMissing,
 	cacheDifferent, repositoryMissing, tagMissing, manifestMissing, tagDifferent, repositoryExtra, tagExtra, manifestExtra,
 }
 
@@ -100,6 +101,8 @@ type Report struct {
 type Pontoon interface {
 	harbor.Resolver
 	Accounts(ctx context.Context) (Accounts, error)
+	// Remotes returns the remotes that the caller may see.
+	Remotes(ctx context.Context) ([]*adminv1.Remote, error)
 	// CheckRemote logs in to a remote, and returns the problem, if any. See also ErrNoRemote and ErrDenied.
 	CheckRemote(ctx context.Context, name string) (problem string, err error)
 	// Repositories returns the names of all repositories, and the patterns of the pull-through caches.

@@ -4,6 +4,7 @@
 //
 //   - A permission or filter that cannot be expressed exactly is narrowed or omitted, or else it gets a note of the kind Wider.
 //   - The name of an LDAP group comes from a node's directory. A group that is unknown there, or shares its name, gets no roles.
+//     Without such a node, the name is derived from the DN, and reported as unverified.
 //   - Neither the files nor the report contain a webhook's URL or header.
 //   - The converted retention rules delete nothing until the operator activates them.
 //   - Any failed request fails the conversion, because applying an incomplete result would prune objects. The exception is a

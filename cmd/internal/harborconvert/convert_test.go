@@ -107,11 +107,18 @@ func TestInexactConversionsAreReported(t *testing.T) {
 }
 
 func TestAccountsOfIdentityProviders(t *testing.T) {
-	convert(t, harbortest.Start(t, "ldap")).want("!group:", "user:lena: admin", "who: ['user:admin']")
+	convert(t, harbortest.Start(t, "ldap")).want("group:Platform Team: maintainer", "user:lena: admin", "who: ['group:registry-admins', 'user:admin']")
 	convert(t, harbortest.Start(t, "oidc")).want("group:/org/qa: viewer", "user:olga@example.com: admin", "who: ['group:registry-admins', 'user:admin']")
 }
 
 const firstPage = "page_size=100&page=1"
+
+func TestUnverifiedLDAPGroupsOfOneNameGetNoRoles(t *testing.T) {
+	c := convert(t, harbortest.Start(t, "v2.7"))
+	c.wantNote(ambiguousGuess, "cn=developers,ou=external", "cn=developers,ou=payments")
+	c.wantNote(unresolvedGroups, "cn=admins", "cn=gone", "cn=readers", "cn=shop-team")
+	c.want("group:Readers: viewer", "!group:Developers", "!group:developers")
+}
 
 func TestSettingsHaveTheMeaningOfHarborsVersion(t *testing.T) {
 	const imagesOnly, robotRule = "name: shop/images-only", "harbor-robot-inventory"

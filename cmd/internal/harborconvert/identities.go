@@ -85,9 +85,13 @@ func (p *part) nameGroups(ctx context.Context) (admins []string, _ error) {
 		groups = append(groups, admin)
 	}
 	p.groups = map[int64]string{}
+	uses := map[string]int{}
+	for _, g := range groups {
+		uses[strings.ToLower(g.LikelyName())]++
+	}
 	var mu sync.Mutex // guards p
 	err = harbor.ForEach(ctx, p.Client, groups, func(ctx context.Context, g harbor.Group) error {
-		subject, remark, err := p.groupSubject(ctx, g)
+		subject, remark, err := p.groupSubject(ctx, g, uses)
 		mu.Lock()
 		defer mu.Unlock()
 		p.addSubject(p.groups, g.ID, subject, remark)
@@ -99,15 +103,19 @@ func (p *part) nameGroups(ctx context.Context) (admins []string, _ error) {
 	return admins, err
 }
 
-// groupSubject returns a group's principal, or "" if the group must get no roles. The note may be empty.
-func (s *source) groupSubject(ctx context.Context, g harbor.Group) (string, note, error) {
+// groupSubject returns a group's principal, or "" if the group must get no roles. The note may be empty. uses counts the groups
+// by their likely names, in lower case because Harbor does not store the spelling of a DN.
+func (s *source) groupSubject(ctx context.Context, g harbor.Group, uses map[string]int) (string, note, error) {
 	key := cmp.Or(g.DN, g.Name)
 	found, err := s.ResolveGroup(ctx, s.resolver, g)
 	switch unresolved := errors.Is(err, harbor.ErrUnresolved); {
 	case unresolved && g.DN == "": // Harbor stores the provider's own name
 		return harbor.GroupSubject(g.Name), note{unresolvedUsers, []string{"group " + key + " " + err.Error()}}, nil
+	case unresolved && uses[strings.ToLower(g.LikelyName())] > 1:
+		return "", note{ambiguousGuess, []string{key + " " + err.Error()}}, nil
 	case unresolved:
-		return "", note{unresolvedGroups, []string{key + " " + err.Error()}}, nil
+		subject := harbor.GroupSubject(g.LikelyName())
+		return subject, note{unresolvedGroups, []string{key + " (" + subject + ") " + err.Error()}}, nil
 	case err != nil:
 		return "", note{}, fmt.Errorf("look up the group %s: %w", key, err)
 	case found.GetName() == "":

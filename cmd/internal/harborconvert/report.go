@@ -92,6 +92,17 @@ func (r *Result) Report() Report {
 	return report
 }
 
+// Warnings describes the names that no node has verified. Each warning has the reason for its first name.
+func (r Report) Warnings() (warnings []string) {
+	for _, d := range r.Differences {
+		if d.Text == unresolvedUsers.text || d.Text == unresolvedGroups.text || d.Text == ambiguousGuess.text {
+			warnings = append(warnings,
+				fmt.Sprintf("%s\n%s (1 of %d in %s)\n%s", d.Text, units.Escape(d.Objects[0]), len(d.Objects), ReportFile, d.Advice))
+		}
+	}
+	return warnings
+}
+
 // Text formats the report with at most limit objects for each difference, or with all if limit is 0.
 func (r Report) Text(limit int) string {
 	var b strings.Builder

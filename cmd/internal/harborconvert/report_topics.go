@@ -27,8 +27,11 @@ var (
 		"Until their CLI secrets are imported, the roles of OIDC users go to whoever logs in with the name in the files.",
 		"Import the credentials with Harbor's key file, which ties each name to its OIDC subject."}
 	unresolvedUsers = &topic{Wider,
-		"These names are taken from Harbor without a check, and may belong to others in Pontoon.",
+		"These names are unverified: they are taken from Harbor, and may belong to others in Pontoon.",
 		"Configure Harbor's identity provider, and repeat the import on a node."}
+	unresolvedGroups = &topic{Wider,
+		"The names of these LDAP groups are unverified: they are derived from the DNs, and may match another group, or none.",
+		"Configure auth.ldap with Harbor's directory, and repeat the import on a node."}
 	ldapGroups = &topic{Wider,
 		"LDAP groups match by name instead of DN. These names are unique now, but a new group with one of them would get its roles.",
 		"Restrict auth.ldap.groups.base to branches in which only admins create groups."}
@@ -78,8 +81,8 @@ var (
 	identityProvider = &topic{Action,
 		"The settings of the identity provider are not imported.",
 		"Configure the same provider in auth.ldap or auth.oidc. Copy its filters, or Pontoon admits users whom Harbor rejects."}
-	unresolvedGroups = &topic{Action,
-		"These LDAP groups get no roles, because their names are unknown.",
+	ambiguousGuess = &topic{Action,
+		"These LDAP groups get no roles, because their names are unverified, and their DNs start with the same name.",
 		"Configure auth.ldap with Harbor's directory, and repeat the import on a node."}
 	unknownVersion = &topic{Action,
 		"The import knows Harbor 2.5 to 2.16. It reads the settings of an unknown version in their oldest, narrowest meaning.",

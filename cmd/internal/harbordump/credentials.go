@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/go-jose/go-jose/v4/jwt"
-	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/pontoon-registry/pontoon/cmd/internal/harbor"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
@@ -23,9 +22,8 @@ type Credentials struct {
 	Accounts    []*adminv1.HarborCredential
 	// Remotes are the registry endpoints that have a login. Without a key, their passwords are empty.
 	Remotes []Remote
-	// Idle are the users whose CLI secrets have expired because they were not used. WithoutGroups are the other users of CLI
-	// secrets whose groups Harbor may have read from the provider's userinfo endpoint.
-	Idle, WithoutGroups []string
+	// WithoutGroups are the users of CLI secrets whose groups Harbor may have read from the provider's userinfo endpoint.
+	WithoutGroups []string
 	// Skipped explains the rows that cannot be imported.
 	Skipped []*adminv1.CredentialOutcome
 }
@@ -41,7 +39,7 @@ func (c *Credentials) skip(kind, name, reason string) {
 }
 
 // Credentials returns the dump's credentials. key may be nil. See harbor.OIDCUserSubject for oidcSuffix. A CLI secret
-// has expired if its user has not been active since activeSince.
+// is skipped if its user has not been active since activeSince.
 func (d *Dump) Credentials(key *Key, oidcSuffix string, activeSince time.Time) (*Credentials, error) {
 	if key != nil {
 		if err := d.checkKey(key); err != nil {
@@ -86,7 +84,7 @@ func (d *Dump) isLocal(u user) bool {
 	return mode == harbor.AuthDatabase
 }
 
-// addCLISecret adds the credential even if it cannot be decrypted, so that an earlier import of it is not revoked.
+// addCLISecret adds a skipped credential without its secret, so that an earlier import of it is not revoked.
 func (d *Dump) addCLISecret(c *Credentials, u *adminv1.HarborCredential, key *Key, suffix string, activeSince time.Time) {
 	stored := d.oidcUsers[u.GetId()]
 	credential := &adminv1.HarborCredential{
@@ -102,15 +100,20 @@ func (d *Dump) addCLISecret(c *Credentials, u *adminv1.HarborCredential, key *Ke
 		c.skip("cli-secret", u.GetName(), err.Error())
 		return
 	}
-	credential.Secret = secret
 	// Harbor keeps the users who have left, but rejects their secrets once the provider no longer refreshes their tokens.
 	expiry, claims := readToken(key, stored.token)
-	credential.Groups = d.groupsOf(claims)
-	switch groupsClaim := d.settings["oidc_groups_claim"]; {
-	case expiry.Before(activeSince):
-		credential.Expires = timestamppb.New(expiry)
-		c.Idle = append(c.Idle, u.GetName())
-	case groupsClaim != "" && claims[groupsClaim] == nil:
+	if expiry.IsZero() {
+		c.skip("cli-secret", u.GetName(), "Harbor has no valid OIDC token for the user, who must sign in to Harbor again")
+		return
+	}
+	if expiry.Before(activeSince) {
+		c.skip("cli-secret", u.GetName(),
+			"idle since "+expiry.UTC().Format(time.DateOnly)+", so the user may have left: a longer --cli-secret-max-idle includes it")
+		return
+	}
+	credential.Secret, credential.Groups = secret, d.groupsOf(claims)
+	groupsClaim := d.settings["oidc_groups_claim"]
+	if groupsClaim != "" && claims[groupsClaim] == nil {
 		c.WithoutGroups = append(c.WithoutGroups, u.GetName())
 	}
 }

@@ -94,7 +94,7 @@ func TestCredentials(t *testing.T) {
 		"CLI secret":            {oidc, key, "user:oona@example.com false 0 Chosen-Cli-Secret1oona [Platform Team", "password oona"},
 		"CLI secret, no key":    {oidc, "", "cli-secret oona user:oona@example.com false 0  []", "oscar"},
 		"damaged CLI secret":    {replace(oidc, "<enc-v1>7Ybl", "<enc-v1>!"), key, "cli-secret oona", "Chosen"},
-		"damaged token":         {replace(oidc, "<enc-v1>FUuu", "<enc-v1>!"), key, "oona@example.com false -62135596800", "Platform"},
+		"damaged token":         {replace(oidc, "<enc-v1>FUuu", "<enc-v1>!"), key, "skipped oona Harbor has no valid OIDC token", "Secret1oona"},
 		"group filter":          {replace(oidc, `skip_audit.*`, "oidc_group_filter\t^dev"), key, "[developers]", "Platform"},
 	} {
 		if got := describe(t, c.dump, c.key); !strings.Contains(got, c.want) || strings.Contains(got, c.not) {
