@@ -6196,7 +6196,7 @@ components:
         expires:
           type: string
           format: date-time
-          description: For a robot, absent means never. A CLI secret ends at this time if that is earlier than the end of its lifetime.
+          description: For a robot. Absent means never.
         fullName:
           type: string
         groups:

@@ -44,7 +44,7 @@ type HarborCredential struct {
 	// For a password. The user can also log in with the email address.
 	Email    string `protobuf:"bytes,9,opt,name=email,proto3" json:"email,omitempty"`
 	FullName string `protobuf:"bytes,10,opt,name=full_name,json=fullName,proto3" json:"full_name,omitempty"`
-	// For a robot, absent means never. A CLI secret ends at this time if that is earlier than the end of its lifetime.
+	// For a robot. Absent means never.
 	Expires *timestamppb.Timestamp `protobuf:"bytes,11,opt,name=expires,proto3" json:"expires,omitempty"`
 	// For a robot. An import disables robots, but never enables one.
 	Disabled bool `protobuf:"varint,12,opt,name=disabled,proto3" json:"disabled,omitempty"`
