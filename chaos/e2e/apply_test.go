@@ -92,8 +92,7 @@ proxy create slow --remote up --allow ** --min-age 3d
 mirror create team/dr team/** up:copy/** --tag v* --except-tag *-rc --overwrite never --delete --bandwidth 50MiB/s --requests 100
 mirror create team/yearly team/** up: --no-events --schedule @yearly --paused
 mirror create base/app up:library/app base/vendor
-webhook create team/ci RECEIVER/hook?token=1 --repositories team/app --action tag.push,tag.delete --format distribution --secret-file DIR/signing-key --header X-Token:token --tag v* --except-tag *-rc --timeout 1m --all-pushes
-webhook create chat RECEIVER/chat --http-proxy`
+webhook create team/ci RECEIVER/hook?token=1 --repositories team/app --action tag.push,tag.delete --format distribution --secret-file DIR/signing-key --header X-Token:token --tag v* --except-tag *-rc --timeout 1m --all-pushes --http-proxy`
 
 // exportSetup holds the services that both registries use.
 type exportSetup struct {

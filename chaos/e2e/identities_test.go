@@ -3,10 +3,12 @@ package e2e
 import (
 	"fmt"
 	"net/http"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/pontoon-registry/pontoon/chaos/internal/docpage"
 	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
 	"github.com/pontoon-registry/pontoon/chaos/slapd"
 )
@@ -20,9 +22,22 @@ func entry(name string, id int) string {
 	return slapd.Person(name, fmt.Sprintf("entryUUID: 00000000-0000-4000-8000-%012d", id))
 }
 
+// runExample runs the first command of a guide that starts with a prefix, without its question. The values are pairs of an example
+// text and its replacement.
+func runExample(guide *docpage.Guide, n *harness.Node, prefix string, values ...string) string {
+	guide.T.Helper()
+	command := regexp.MustCompile(prefix + "[^`\n]*").FindString(guide.Text)
+	if command == "" {
+		guide.T.Fatalf("the page has no command %q", prefix)
+	}
+	args := strings.Fields(strings.NewReplacer(values...).Replace(command))[1:]
+	return n.MustCLI(append(args, "--yes")...)
+}
+
 // TestRolesFollowPeopleInLDAP takes users of a real directory through joining, a rename, a rebuild, leaving and a reused name.
 func TestRolesFollowPeopleInLDAP(t *testing.T) {
 	t.Parallel()
+	guide := docpage.ReadGuide(t, "admin/auth/user-names")
 	directory := slapd.Start(t, entry("ann", 1)+entry("ben", 2))
 	config := fmt.Sprintf(ldapConfig, directory.TLSAddr, directory.CA, slapd.Service, slapd.ServicePassword, slapd.People)
 	g := harness.NewAuthCluster(t, harness.NewDirectory(t), harness.Options{NoBalancer: true, InitialNodes: 1, ExtraYAML: config}, "olga")
@@ -35,10 +50,10 @@ func TestRolesFollowPeopleInLDAP(t *testing.T) {
 			return client.Check(t.Context(), status, http.MethodGet, "/v2/team/app/tags/list", words...)
 		})
 	}
-	prints := func(words string, args ...string) {
+	contains := func(out, words string) {
 		t.Helper()
-		if out := n.MustCLI(args...); !strings.Contains(out, words) {
-			t.Fatalf("%q printed %q, want %q", args, out, words)
+		if !strings.Contains(out, words) {
+			t.Fatalf("got %q, want %q", out, words)
 		}
 	}
 	const allowed = http.StatusNotFound // the repository does not exist
@@ -47,11 +62,11 @@ func TestRolesFollowPeopleInLDAP(t *testing.T) {
 
 	directory.Serve(entry("anna", 1) + entry("ben", 2))
 	lists("anna", allowed)
-	prints("renamed to anna", "user", "list")
+	contains(n.MustCLI("user", "list"), "renamed to anna")
 
 	directory.Serve(entry("anna", 11) + entry("ben", 12))
 	n.WaitForOutput("pontoon user confirm --all-from ldap", "status")
-	prints("confirmed 2 users", "user", "confirm", "--all-from", "ldap", "--yes")
+	contains(runExample(guide, n, "pontoon user confirm"), "confirmed 2 users")
 	lists("anna", allowed)
 	lists("ben", allowed)
 
@@ -62,7 +77,7 @@ func TestRolesFollowPeopleInLDAP(t *testing.T) {
 	lists("ann", http.StatusUnauthorized, "before a rename")
 	n.WaitForOutput("names are reserved for former entries (1, including ben)", "status")
 	for _, name := range []string{"ben", "ann"} {
-		n.MustCLI("user", "delete", name, "--remove-roles")
+		runExample(guide, n, "pontoon user delete", "jlee", name)
 		lists(name, http.StatusForbidden)
 	}
 }
@@ -70,6 +85,7 @@ func TestRolesFollowPeopleInLDAP(t *testing.T) {
 // TestLocalUsersMoveToLDAP moves local users to a real directory, and then turns local logins off.
 func TestLocalUsersMoveToLDAP(t *testing.T) {
 	t.Parallel()
+	guide := docpage.ReadGuide(t, "admin/auth/move-users")
 	directory := slapd.Start(t, entry("olga", 1)+entry("ben", 2))
 	config := fmt.Sprintf(ldapConfig, directory.TLSAddr, directory.CA, slapd.Service, slapd.ServicePassword, slapd.People)
 	options := harness.Options{NoBalancer: true, InitialNodes: 1, ExtraYAML: config + "  local: {disabled: false}\n"}
@@ -82,16 +98,16 @@ func TestLocalUsersMoveToLDAP(t *testing.T) {
 	}
 	const allowed = http.StatusNotFound // the repository does not exist
 	n.MustCLI("user", "import")
-	n.MustCLI("user", "move", "--all-from", "local", "--source", "ldap", "--yes")
+	runExample(guide, n, "pontoon user move --all-from")
 	lists(harness.User("olga"), http.StatusUnauthorized)
 	lists(harness.Account{Name: "olga", Password: "olga-password"}, allowed)
 	lists(harness.User("leaver"), allowed)
 
 	n.Proc.Kill()
-	n.EditConfig("disabled: false", "disabled: true")
+	n.EditConfig("local: {disabled: false}", regexp.MustCompile("local: .*").FindString(guide.Block("disabled")))
 	n.Start()
 	n.WaitReady()
 	lists(harness.User("leaver"), http.StatusUnauthorized, "turned off")
-	n.MustCLI("user", "move", "leaver", "ben", "--source", "ldap")
+	runExample(guide, n, "pontoon user move ben", "ben", "leaver", "bsmith", "ben")
 	lists(harness.Account{Name: "ben", Password: "ben-password"}, allowed)
 }
