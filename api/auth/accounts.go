@@ -71,7 +71,7 @@ func (a *Authenticator) checkRename(access meta.Access, account *metav1.Account)
 	movesRoles := holder != "" && access.Identities() == nil
 	if movesRoles && a.inHtpasswd(access, previous) {
 		return unauthenticated("your previous name %s also belongs to a user of the htpasswd file: "+
-			"ask an admin to run `pontoon user delete NAME` for that name, without --remove-roles", previous)
+			"ask an admin to run `pontoon user delete NAME` for that name, which keeps its roles", previous)
 	}
 	return err
 }

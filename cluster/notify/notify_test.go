@@ -238,11 +238,14 @@ const annPolicy = `apply_policy {revision: %d end_initial: true sections: "rules
 func TestWebhookStopsWhenCreatorLosesPermissions(t *testing.T) {
 	const account = `note_account {subject: "user:bob" account {source: "ldap" id: %q groups: %q}}`
 	for names, end := range map[string]func(*harness){
-		"user:ann is disabled":    func(w *harness) { w.do(`disable_subject {subject: "user:ann" disabled: true}`) },
-		"only the role viewer":    func(w *harness) { w.do(annPolicy, 1, "viewer") },
-		"file lacks ann":          func(w *harness) { w.noUsers.Store(true) },
-		"user:bob may not":        func(w *harness) { w.do(account, "1", "others") },
-		"the account of user:bob": func(w *harness) { w.do(account, "namesake", "leads") },
+		"user:ann is disabled": func(w *harness) { w.do(`disable_subject {subject: "user:ann" disabled: true}`) },
+		"only the role viewer": func(w *harness) { w.do(annPolicy, 1, "viewer") },
+		"file lacks ann":       func(w *harness) { w.noUsers.Store(true) },
+		"user:bob may not":     func(w *harness) { w.do(account, "1", "others") },
+		"the account of user:bob": func(w *harness) {
+			w.do(`forget_account {subject: "user:bob"}`)
+			w.do(account, "namesake", "leads")
+		},
 	} {
 		withHarness(t, func(w *harness) {
 			w.do(annPolicy, 0, "admin")
