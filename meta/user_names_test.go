@@ -16,7 +16,7 @@ func ldapLogin(name, id string) string {
 // newDirectoryStory has the LDAP user ann, who is an admin of a/** through a group.
 func newDirectoryStory(t *testing.T) *storyRunner {
 	s := newStoryRunner(t)
-	s.accept("init version=12\nterm n=1\n" + ldapLogin("ann", "1") + `
+	s.accept("init version=12\nterm n=1\n%s", ldapLogin("ann", "1")+`
 		create_project {project: "a"}
 		set_project_member {project: "a" subject: "group:leads" role: "admin"}
 		set_project_robot {project: "a" robot {name: "ci" role: "developer"}}
@@ -72,7 +72,7 @@ func TestNameIsReservedWhileAnythingDependsOnIt(t *testing.T) {
 			s.accept("%s", ldapLogin("ann", "2")) // nothing depends on the name yet
 			s.as("ann", line)
 			s.reject("unauthenticated", ldapLogin("ann", "3"))
-			s.accept(`forget_account {subject: "user:ann"}` + "\n" + `remove_roles {subject: "user:ann"}` + "\n" + ldapLogin("ann", "3"))
+			s.accept(`forget_account {subject: "user:ann"}`+"\n"+`remove_roles {subject: "user:ann"}`+"\n%s", ldapLogin("ann", "3"))
 			if s.view().Access().NameReserved("user:ann", 0) {
 				t.Error("the new user has inherited something")
 			}
@@ -151,7 +151,7 @@ func TestRestoredObjectsFollowAUserWhoWasRenamedLater(t *testing.T) {
 	s.accept("%s\n%s", ldapLogin("anna", "1"), ldapLogin("ann", "2"))
 	s.restoredFrom(backup, s.backup()).wantCreator("user:anna")
 
-	s.accept(`hand_over {revoked_subject: "user:anna" revoked_repositories: "**"}` + "\n" + ldapLogin("annie", "1"))
+	s.accept(`hand_over {revoked_subject: "user:anna" revoked_repositories: "**"}`+"\n%s", ldapLogin("annie", "1"))
 	all, err := s.restoredFrom(second, s.backup()).view().Automations("")
 	if err != nil || slices.ContainsFunc(all, func(x Automation) bool { return !x.Creator.GetGone() }) {
 		t.Errorf("got %v (%v), want objects that stay revoked", all, err)

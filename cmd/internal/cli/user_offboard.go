@@ -152,7 +152,9 @@ func (a *app) askAboutDependents(cmd *cobra.Command, req *adminv1.OffboardReques
 	if len(preview.GetSuccessors()) > 0 {
 		req.HandOver = ask("Hand over to (empty for nobody): ")
 	}
-	isCredential := func(d *adminv1.Dependent) bool { return slices.Contains([]string{"secret", "trust", "link"}, d.GetKind()) }
+	isCredential := func(d *adminv1.Dependent) bool {
+		return slices.Contains([]string{"secret", "trust", "link"}, d.GetKind())
+	}
 	if req.GetHandOver() == "" {
 		req.Revoke = agrees("Stop and revoke these objects?")
 	} else if slices.ContainsFunc(preview.GetDependents(), isCredential) {
