@@ -2,6 +2,8 @@ package doctor
 
 import (
 	"context"
+	"crypto/sha256"
+	"fmt"
 	"slices"
 	"strings"
 	"sync"
@@ -28,6 +30,8 @@ type Config struct {
 	// Status returns what `pontoon status` shows. Htpasswd describes the loaded htpasswd entries without revealing them.
 	Status   func(context.Context) (*adminv1.GetStatusResponse, error)
 	Htpasswd func() string
+	// Users returns the sorted user names of the htpasswd file. It is used only if Htpasswd is nil.
+	Users func() []string
 	// NodeStatus is like Status, but does not collect the jobs of other nodes. It is optional.
 	NodeStatus func(context.Context) *adminv1.GetStatusResponse
 	// Remotes returns the warnings about remote registries. It is optional.
@@ -177,7 +181,13 @@ func (n *Node) sharedSettings(context.Context) map[string]string {
 	if first := n.Settings.First; first != nil {
 		out = first.Shared()
 	}
-	out["the content of auth.htpasswd.path"] = n.Htpasswd()
+	if n.Htpasswd != nil {
+		out["the content of auth.htpasswd.path"] = n.Htpasswd()
+	} else {
+		users := n.Users()
+		usersSum := sha256.Sum256([]byte(strings.Join(users, ":")))
+		out["the list of users in auth.htpasswd.path"] = fmt.Sprintf("%d names (sum %.4x)", len(users), usersSum)
+	}
 	if t := n.Cluster.Trust(); t != nil {
 		out["cluster.secretfile (see `pontoon cluster trust`)"] = strings.Join(t.SecretIDs(), " and ")
 	}
