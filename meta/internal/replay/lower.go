@@ -7,6 +7,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/policy"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
@@ -25,10 +26,13 @@ func versionOfKind(name string) uint32 {
 }
 
 // neededVersion returns the lowest cluster version at which a command can be logged. The actor of pull-through caches has a special
-// meaning in older commands, but proposes nothing before a cache is configured.
+// meaning in older commands, but proposes nothing before a cache is configured. Likewise, no local user logs in before one is created.
 func neededVersion(c *metav1.Command) uint32 {
 	if proto.Equal(c.GetEnvelope().GetActor(), meta.Fetcher()) {
 		return max(meta.NeededVersion(c), versionOfKind("set_proxy"))
+	}
+	if c.GetEnvelope().GetActor().GetMethod() == policy.MethodLocal {
+		return max(meta.NeededVersion(c), versionOfKind("create_user"))
 	}
 	return meta.NeededVersion(c)
 }
