@@ -7,9 +7,11 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/pontoon-registry/pontoon/meta"
-	"github.com/pontoon-registry/pontoon/meta/policy"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
+
+// localMethod is the login method of local users, as it is stored in the log.
+const localMethod = "local"
 
 // versionAfter returns the cluster version after an accepted command.
 func versionAfter(c *metav1.Command, before uint32) uint32 {
@@ -31,7 +33,7 @@ func neededVersion(c *metav1.Command) uint32 {
 	if proto.Equal(c.GetEnvelope().GetActor(), meta.Fetcher()) {
 		return max(meta.NeededVersion(c), versionOfKind("set_proxy"))
 	}
-	if c.GetEnvelope().GetActor().GetMethod() == policy.MethodLocal {
+	if c.GetEnvelope().GetActor().GetMethod() == localMethod {
 		return max(meta.NeededVersion(c), versionOfKind("create_user"))
 	}
 	return meta.NeededVersion(c)
