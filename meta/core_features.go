@@ -55,6 +55,7 @@ const NewestVersion = 12
 //	   fail-closed policies, attachments by repository, failed LDAP binds
 //	11 local users; revocations outlive their robot; corrections to projects, pull-through caches and duplicate layers
 //	12 a new incarnation raises the fencing tokens; a recovery pauses the cluster; seals and leftovers; timelines
+//	   an image whose operating system was not assessed is unscanned
 //	   collected images enter the trash; restores in caches; former tags limit deletions by digest, and are indexed
 //	   revocations and aliases follow a renamed repository; a new cache covers no alias
 //	   the issuers of links and of the logins of remotes; restores keep mirrors and webhooks revoked

@@ -31,9 +31,9 @@ func hasEncryptedLayer(body []byte) bool {
 	return slices.ContainsFunc(m.Layers, func(l outlinedLayer) bool { return IsEncryptedLayer(l.MediaType) })
 }
 
-// effectiveReport returns a scanner's report, or nil. A completed scan of an encrypted image, which only an earlier release
+// reportWithEncryption returns a scanner's report, or nil. A completed scan of an encrypted image, which only an earlier release
 // can have stored, is returned as unscannable. Its vulnerabilities still count.
-func (r *rows) effectiveReport(d Digest, scanner string) *metav1.Report {
+func (r *rows) reportWithEncryption(d Digest, scanner string) *metav1.Report {
 	report := r.report(d, scanner)
 	if report.GetScanned() == nil || isUnscannable(report) || !hasEncryptedLayer(r.body(d)) {
 		return report

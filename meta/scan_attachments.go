@@ -72,7 +72,7 @@ func (ev *evaluator) suppressed(platform Digest, scanner string, f *metav1.Findi
 
 // ReportIn returns a scan report as one repository sees it: with that repository's documents, and without the
 // vulnerabilities that its trusted VEX statements suppress in the counts. It is nil if there is no report. The
-// report of an encrypted image is unscannable, even if an earlier release scanned it.
+// report of an image that is encrypted or was not assessed is unscannable, and can still have vulnerabilities.
 func (v *View) ReportIn(repository string, d Digest, scanner string) (*metav1.Report, error) {
 	report, attachments := v.effectiveReport(d, scanner), v.attachments(repository, d, scanner)
 	if report == nil || attachments == nil {

@@ -63,8 +63,11 @@ func (ev *evaluator) checkVulnerabilities(rule *metav1.Gate, d Digest) Ruling {
 // checkReports collects the vulnerabilities that violate the rule, and returns the reports by platform.
 func (sc *scanCheck) checkReports() map[Digest][]scanResult {
 	results, readReport := map[Digest][]scanResult{}, sc.report
-	if sc.strict() {
+	switch {
+	case sc.system.GetVersion() >= versionOfScaling:
 		readReport = sc.effectiveReport
+	case sc.strict():
+		readReport = sc.reportWithEncryption
 	}
 	for _, s := range sc.scanners() {
 		if !appliesTo(s.GetRepositories(), sc.ruleName()) {

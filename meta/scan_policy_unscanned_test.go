@@ -30,6 +30,8 @@ func TestUnscannedImageIsDeniedOnlyIfConfigured(t *testing.T) {
 			c.must(c.text(`set_scanners {scanners {name: "s"} scanners {name: "t" trouble: "refused"}}`))
 		},
 		"scan failed":              func(c *admissionFixture, d Digest) { c.outcome(d, failed) },
+		"unassessed":               func(c *admissionFixture, d Digest) { c.assess(d, "fedora 40") },
+		"unassessed, then failed":  func(c *admissionFixture, d Digest) { c.outcome(c.assess(d, "fedora 40"), failed) },
 		"unsupported":              func(c *admissionFixture, d Digest) { c.outcome(d, unscannable) },
 		"unsupported, then failed": func(c *admissionFixture, d Digest) { c.outcome(c.outcome(d, unscannable), failed) },
 	} {

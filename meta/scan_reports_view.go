@@ -204,5 +204,8 @@ func cleanReport(r *metav1.Report, repository string) *metav1.Report {
 	for _, covered := range r.GetCovered()[:min(len(r.GetCovered()), listed)] {
 		out.Covered = append(out.Covered, redact(covered, 128))
 	}
+	if assessment := assessmentOf(r); assessment != "" { // it names no repository, and redaction could make it unrecognizable
+		out.Covered[0] = Line(assessment, 200)
+	}
 	return out
 }

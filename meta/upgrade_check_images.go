@@ -13,9 +13,48 @@ import (
 const maxUpgradeTags = 20_000
 
 // imagesFailingStricterPolicies returns the tagged images that meet a policy of their repository, but may not from version 10 on.
-func (v *View) imagesFailingStricterPolicies(now int64) (images []string) {
+func (v *View) imagesFailingStricterPolicies(now int64) []string {
 	upgraded := proto.CloneOf(v.system)
 	upgraded.Version = versionOfSafeguards
+	return v.findTags(v.rulesForTag, func(rules []admissionRule, repository string, d Digest) bool {
+		return v.failsAt(upgraded, rules, repository, d, now)
+	})
+}
+
+// unassessedImages returns the tagged images that meet a policy with deny_unscanned, but not from version 12 on.
+func (v *View) unassessedImages(now int64) []string {
+	upgraded := proto.CloneOf(v.system)
+	upgraded.Version = versionOfScaling
+	return v.findTags(v.rulesDenyingUnscanned, func(rules []admissionRule, repository string, d Digest) bool {
+		return v.hasCompletedScan(repository, d, IsUnassessed) && v.failsAt(upgraded, rules, repository, d, now)
+	})
+}
+
+// imagesLackingAssessment returns the tagged images that unassessedImages cannot evaluate before their next scan.
+func (v *View) imagesLackingAssessment(int64) []string {
+	return v.findTags(v.rulesDenyingUnscanned, func(_ []admissionRule, repository string, d Digest) bool {
+		return v.hasCompletedScan(repository, d, LacksAssessment)
+	})
+}
+
+// hasCompletedScan reports whether a platform of an image has a completed scan whose report matches.
+func (v *View) hasCompletedScan(repository string, d Digest, matches func(*metav1.Report) bool) bool {
+	scanners, _ := v.ScannersOf(repository) // the error is kept in rows.err
+	platforms, _ := v.leaves(repository, d)
+	for _, scanner := range scanners {
+		for _, platform := range platforms {
+			if report := v.report(platform, scanner.GetName()); report.GetScanned() != nil && matches(report) {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// findTags returns the tags for which rulesFor returns rules, and whose image matches.
+func (v *View) findTags(
+	rulesFor func(repository, tag string) []admissionRule, matches func(rules []admissionRule, repository string, d Digest) bool,
+) (images []string) {
 	checked := 0
 	v.repositoriesUnder("", func(repository string, _ *metav1.Repository) bool {
 		if !v.HasVerdictRules(repository) {
@@ -24,11 +63,11 @@ func (v *View) imagesFailingStricterPolicies(now int64) (images []string) {
 		v.scan(nameKey(nil, rangeTag, repository), nil, func(k, _ []byte) bool {
 			_, rest := cutName(k[1:])
 			tag, _ := cutName(rest)
-			rules := v.rulesForTag(repository, tag)
+			rules := rulesFor(repository, tag)
 			if len(rules) == 0 {
 				return true
 			}
-			if v.failsAt(upgraded, rules, repository, Digest(v.tag(repository, tag).GetDigest()), now) {
+			if matches(rules, repository, Digest(v.tag(repository, tag).GetDigest())) {
 				images = append(images, repository+":"+tag)
 			}
 			checked++
@@ -50,6 +89,13 @@ func (v *View) rulesForTag(repository, tag string) (rules []admissionRule) {
 		}
 	}
 	return rules
+}
+
+func (v *View) rulesDenyingUnscanned(repository, tag string) []admissionRule {
+	return slices.DeleteFunc(v.rulesForTag(repository, tag), func(rule admissionRule) bool {
+		gate, isGate := rule.(*metav1.Gate)
+		return !isGate || !gate.GetDenyUnscanned()
+	})
 }
 
 // failsAt reports whether an image meets a policy now, and fails it or loses a VEX statement with the upgraded system row.

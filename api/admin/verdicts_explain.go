@@ -126,8 +126,8 @@ func (e *explanation) addReport(platform meta.Digest, scanner string) error {
 	}
 	r := &adminv1.ScanReport{
 		Platform: platform.String(), Scanner: scanner, Outcome: pending, Trouble: trouble, Program: row.GetProgram(),
-		DatabaseTime: timestampOf(row.GetDatabaseTime()), Scanned: timestampOf(row.GetScanned().GetWallTime()), Covered: row.GetCovered(),
-		Unlisted: row.GetOmitted() + row.GetSuppressed(),
+		DatabaseTime: timestampOf(row.GetDatabaseTime()), Scanned: timestampOf(row.GetScanned().GetWallTime()),
+		Covered: meta.CoveredComponents(row), Unlisted: row.GetOmitted() + row.GetSuppressed(),
 	}
 	if outcome := row.GetOutcome(); outcome != metav1.ScanOutcome_SCAN_OUTCOME_UNSPECIFIED {
 		r.Outcome, r.Duration = outcomeName(outcome), durationpb.New(time.Duration(row.GetDuration()))

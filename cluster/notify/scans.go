@@ -21,13 +21,13 @@ func summarizeReport(report *metav1.Report) *payload.Scan {
 }
 
 // worstScan summarizes the current report with the most severe vulnerability of an event's image. It returns nil if no
-// report is left, or if one cannot be read.
+// report is left, or if one cannot be read or omits the operating system.
 func worstScan(v *meta.View, e *metav1.Event) *payload.Scan {
 	var worst *metav1.Report
 	scanners, _ := v.ScannersOf(e.GetRepository()) // ReportIn returns the same error
 	for _, s := range scanners {
 		switch report, err := v.ReportIn(e.GetRepository(), meta.Digest(e.GetAfter()), s.GetName()); {
-		case err != nil:
+		case err != nil, meta.IsUnassessed(report):
 			return nil
 		case report.GetScanned() == nil, report.GetOutcome() == metav1.ScanOutcome_SCAN_OUTCOME_UNSCANNABLE:
 		case worst == nil || highestSeverity(report) > highestSeverity(worst):

@@ -46,5 +46,13 @@ func TestOnlyFirstAndRequestedScansAreReportedAsComplete(t *testing.T) {
 
 		scan("v2", "slow", "DONE", `add {id: "CVE-1" severity: SEVERITY_HIGH}`, nothing)
 		scan("v2", "fast", "DONE", "", `"scanner":"slow","totals":{"high":1}`)
+
+		w.do(`request_scan {request {repositories: "a/**"}}`)
+		scan("v2", "slow", `DONE covered: "not assessed: fedora 40"`, "", "scan.complete")
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		if strings.Contains(w.lastAt["ci"], clean) {
+			t.Errorf("an unassessed image is reported as clean: %s", w.lastAt["ci"])
+		}
 	})
 }

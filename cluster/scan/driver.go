@@ -88,6 +88,8 @@ type result struct {
 	findings   []*metav1.Finding
 	advisories []*metav1.Advisory
 	coverage   []string
+	// unassessed is the reason why the packages of the operating system were not checked, or "".
+	unassessed string
 	// packages is the package list as a CycloneDX document, or nil.
 	packages []byte
 	// product and database are empty unless the report contains them.

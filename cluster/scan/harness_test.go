@@ -42,6 +42,7 @@ type harness struct {
 	scanned             []string
 	database, updateDue time.Time
 	warning, packages   string
+	unassessed          string
 	down, fails         error
 	// scanTime is the duration of a scan, and checkTime that of a health check.
 	scanTime, checkTime time.Duration
@@ -158,7 +159,7 @@ func (w *harness) info(ctx context.Context) (scannerInfo, error) {
 func (w *harness) scan(ctx context.Context, _ scannerInfo, t target) (result, error) {
 	w.mu.Lock()
 	w.scanned = append(w.scanned, w.names[t.digest])
-	takes, packages, err := w.scanTime, w.packages, w.fails
+	takes, packages, unassessed, err := w.scanTime, w.packages, w.unassessed, w.fails
 	w.mu.Unlock()
 	select {
 	case <-time.After(takes):
@@ -169,7 +170,7 @@ func (w *harness) scan(ctx context.Context, _ scannerInfo, t target) (result, er
 		return result{}, fmt.Errorf("%w, with %s", err, t.token)
 	}
 	return result{
-		advisories: []*metav1.Advisory{newAdvisory("CVE-1", "It\nleaks.", 7.5)}, packages: []byte(packages),
+		advisories: []*metav1.Advisory{newAdvisory("CVE-1", "It\nleaks.", 7.5)}, packages: []byte(packages), unassessed: unassessed,
 		findings: []*metav1.Finding{newFinding("CVE-1", "drip", "1.0", "1.1", "High", "")}, coverage: []string{"debian 12"},
 	}, nil
 }

@@ -20,6 +20,10 @@ const (
 	maxLoopbackConnections = 256
 )
 
+func (p *pipeline) usesLoopback() bool {
+	return p.Loopback != nil && p.URL == "" && (p.Trivy != "" || !p.LoopbackOnlyTrivy)
+}
+
 // serveOnLoopback serves the registry on a new loopback port until stop is called, and sets t.registry to that port. Only requests
 // with the token of t reach the registry, so other processes cannot use the port to avoid a mandatory client certificate.
 func serveOnLoopback(ctx context.Context, registry http.Handler, t *target) (stop func(), err error) {

@@ -40,6 +40,8 @@ func (p *pipeline) dueAt(r *metav1.Report, h *scannerHealth) time.Time {
 	switch outcome := r.GetOutcome(); {
 	case outcome == outcomeFailed && tried.After(h.since):
 		return tried.Add(job.Backoff{Initial: retryDelay, Max: day}.Delay(2 * max(int(r.GetFailures())-1, 0)))
+	case meta.LacksAssessment(r):
+		return time.Time{}
 	case outcome == outcomeDone && h.database.IsZero():
 		return time.Unix(0, r.GetScanned().GetWallTime()).Add(day)
 	case outcome == outcomeDone && h.database.UnixNano() <= r.GetDatabaseTime(),
@@ -211,6 +213,7 @@ func (p *pipeline) buildReport(ctx context.Context, m image, h *scannerHealth) (
 		return r, result{}
 	}
 	r.Outcome, r.Program, r.Covered = outcomeDone, meta.Line(cmp.Or(found.product, h.product), maxProduct), found.coverage
+	meta.SetAssessment(r, found.unassessed)
 	if database := cmp.Or(h.database, plausibleDate(found.database)); !database.IsZero() {
 		r.DatabaseTime = database.UnixNano()
 		p.reportedDatabase.Store(r.GetDatabaseTime())
@@ -255,7 +258,7 @@ func (p *pipeline) scan(ctx context.Context, info scannerInfo, t *target) (found
 	if t.token, err = p.Token(p.Name, t.repository, t.digest, p.Timeout); err != nil {
 		return found, err
 	}
-	if p.Loopback != nil && p.URL == "" {
+	if p.usesLoopback() {
 		stop, err := serveOnLoopback(ctx, p.Loopback, t)
 		if err != nil {
 			return found, err

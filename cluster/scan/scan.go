@@ -75,7 +75,9 @@ type Config struct {
 	Registry  func() string
 	Authority func() []byte
 	// Loopback is the registry's handler. If it is set, scanner programs pull from a loopback port instead of from Registry.
-	Loopback http.Handler
+	// LoopbackOnlyTrivy optionally excludes other programs, which may need HTTPS or pass the address to another host.
+	Loopback          http.Handler
+	LoopbackOnlyTrivy bool
 	// Token issues a token that can pull one image. It works as a bearer token and, unless Bearer is set, as the password
 	// of User.
 	Token  func(scanner, repository string, image meta.Digest, lifetime time.Duration) (string, error)

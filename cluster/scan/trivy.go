@@ -170,10 +170,10 @@ func (y *trivy) scan(ctx context.Context, info scannerInfo, t target) (result, e
 	lock.Lock()
 	defer lock.Unlock()
 	out, err := r.run(ctx, append(argv, "--list-all-pkgs=true", "--", t.reference()), &t)
-	if errors.Is(err, errOutputLimit) { // a huge package list must not keep an image from being scanned
+	report := trivyReport{omitsPackages: errors.Is(err, errOutputLimit)}
+	if report.omitsPackages { // a huge package list must not keep an image from being scanned
 		out, err = r.run(ctx, append(argv, "--list-all-pkgs=false", "--", t.reference()), &t)
 	}
-	var report trivyReport
 	if err == nil {
 		err = decode(out, &report)
 	}
@@ -187,7 +187,10 @@ func (y *trivy) scan(ctx context.Context, info scannerInfo, t target) (result, e
 type trivyReport struct {
 	SchemaVersion int
 	ArtifactName  string
+	Metadata      struct{ OS struct{ Family, Name string } }
 	Results       checkedList[trivyResult]
+	// omitsPackages is true if Trivy ran without --list-all-pkgs.
+	omitsPackages bool
 }
 
 type trivyResult struct {
@@ -210,6 +213,7 @@ func (r trivyReport) result(t target) (out result, err error) {
 		return out, fmt.Errorf("got a report of schema %d about %q, expected schema 2 and %s",
 			r.SchemaVersion, r.ArtifactName, t.reference())
 	}
+	out.unassessed = r.unassessed()
 	var packages []trivyPackage
 	for _, part := range r.Results {
 		packages = append(packages, part.Packages...)

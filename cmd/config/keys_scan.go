@@ -36,7 +36,8 @@ func scanKeys(c *ScanConfig) []key {
 		{path: scannersPath, into: &sections{noun: "scanners", blank: func(s string) []key { return new(scanner).keys(s) }},
 			doc: "Vulnerability scanners. Each needs a name and exactly one of url, trivy and command."},
 		{path: "scan.registry", into: text{&c.Registry, origin},
-			doc: "URL from which scanners pull images. Default: http.host, otherwise the leader's own address."},
+			doc: "URL from which scanners pull images. " +
+				"Default: a loopback port for Trivy; for other scanners http.host, otherwise the leader's own address."},
 		{path: "scan.directory", into: text{&c.Directory, nil},
 			doc: "Directory for the databases and layers of scanner programs. Default: scan in cluster.datadir."},
 		{path: "scan.inuse", into: duration{&c.InUse, time.Hour, 3650 * day}, def: "720h",
@@ -175,14 +176,17 @@ func (c *Config) requiresClientCertificates() bool {
 	return len(c.HTTP.TLS.ClientCAs) > 0 && c.HTTP.TLS.ClientAuth != "verify-client-cert-if-given"
 }
 
-// checkScanners adds a notice for each scanner that pulls over the network, if the nodes require a client certificate.
+// checkScanners adds a notice for each scanner that pulls over the network, if a certificate may prevent that.
 func (v *validator) checkScanners() {
-	if !v.requiresClientCertificates() {
-		return
-	}
+	mayLackAddress := v.HTTP.TLS.Certificate != "" && v.Scan.Registry == "" && v.HTTP.Host == ""
 	for _, s := range v.Scan.Scanners {
 		const problem = "requires a client certificate, so the scanner %s cannot pull unless it or a proxy at scan.registry presents one: "
 		switch {
+		case !v.requiresClientCertificates():
+			if mayLackAddress && s.Trivy == "" {
+				v.notice("scan.registry", "is not set, so the scanner %s pulls from the leader's own address: "+
+					"unless http.tls.certificate has that address, set a URL with a name in the certificate", s.Name)
+			}
 		case s.URL != "":
 			v.notice("http.tls.clientcas", problem+"otherwise set http.tls.clientauth to verify-client-cert-if-given", s.Name)
 		case v.Scan.Registry != "":

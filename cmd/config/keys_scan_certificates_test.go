@@ -26,3 +26,20 @@ func TestMandatoryCertificatesAndScanners(t *testing.T) {
 		}
 	}
 }
+
+func TestScannersThatMayNotMatchTheCertificateGetANotice(t *testing.T) {
+	for scan, want := range map[string]bool{
+		"scanners: [{name: s, trivy: trivy}]":                                       false,
+		"scanners: [{name: s, command: [scan]}]":                                    true,
+		"scanners: [{name: s, url: 'https://adapter.test'}]":                        true,
+		"scanners: [{name: s, command: [scan]}], registry: 'https://registry.test'": false,
+	} {
+		l := mustParse(t, "version: 0.1\nhttp: {tls: {certificate: /c, key: /k}}\nscan: {"+scan+"}\n")
+		if err := l.Examine(t.Context(), testHost(), Elsewhere); err != nil {
+			t.Fatal(err)
+		}
+		if strings.Contains(strings.Join(l.Notices, "\n"), "scan.registry") != want {
+			t.Errorf("%s: got the notices %q", scan, l.Notices)
+		}
+	}
+}

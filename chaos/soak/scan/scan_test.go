@@ -1,8 +1,6 @@
 package scan
 
 import (
-	"bytes"
-	"compress/gzip"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
@@ -17,8 +15,6 @@ import (
 	"strings"
 	"testing"
 	"time"
-
-	"go.etcd.io/bbolt"
 
 	"github.com/pontoon-registry/pontoon/chaos/internal/clienttools"
 	"github.com/pontoon-registry/pontoon/chaos/internal/docpage"
@@ -120,44 +116,11 @@ func TestScanSurvivesLeaderLossAndTokenIsScopedToImage(t *testing.T) {
 // trivyDatabase returns the layer of a Trivy database that contains testVulnerability, and CVE-2026-0002 in the Debian 12
 // package drip.
 func trivyDatabase(t *testing.T) []byte {
-	path := filepath.Join(t.TempDir(), "trivy.db")
-	db, err := bbolt.Open(path, 0o600, nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	planted := testVulnerability()
-	err = db.Update(func(tx *bbolt.Tx) (err error) {
-		for _, row := range [][]string{
-			{"go::GitHub Security Advisory Go", vulnerableModule, planted.ID, `{"VulnerableVersions":["<1.0.1"],"PatchedVersions":["1.0.1"]}`},
-			{"debian 12", "drip", "CVE-2026-0002", `{"FixedVersion":"1.1-1"}`},
-			{"vulnerability", planted.ID, `{"Severity":"CRITICAL"}`},
-			{"vulnerability", "CVE-2026-0002", `{"Severity":"HIGH","Description":"It drips.","CVSS":{"nvd":{"V3Score":7.5}}}`},
-		} {
-			bucket, err := tx.CreateBucketIfNotExists([]byte(row[0]))
-			if err == nil && len(row) == 4 {
-				bucket, err = bucket.CreateBucketIfNotExists([]byte(row[1]))
-			}
-			if err == nil {
-				err = bucket.Put([]byte(row[len(row)-2]), []byte(row[len(row)-1]))
-			}
-			if err != nil {
-				return err
-			}
-		}
-		return nil
-	})
-	err = errors.Join(err, db.Close())
-	content, unread := os.ReadFile(path)
-	var layer bytes.Buffer
-	zip := gzip.NewWriter(&layer)
-	_, unwritten := zip.Write(tarOfFiles(t, map[string]string{
-		"trivy.db":      string(content),
-		"metadata.json": harness.AsJSON(map[string]any{"Version": 2, "UpdatedAt": time.Now().Add(-time.Hour), "NextUpdate": time.Now().Add(24 * time.Hour)}),
-	}))
-	if err := errors.Join(err, unread, unwritten, zip.Close()); err != nil {
-		t.Fatal(err)
-	}
-	return layer.Bytes()
+	cmd := exec.CommandContext(t.Context(), harness.RequireProgram(t, "go"), "run", "../../internal/trivydb")
+	cmd.Stderr = t.Output()
+	layer, err := cmd.Output()
+	harness.Must(t, err)
+	return layer
 }
 
 // TestTrivyScansWithDatabaseStoredInPontoon runs the documented setup for air-gapped sites with the real Trivy.

@@ -217,7 +217,7 @@ func suggestFix(res *adminv1.ExplainVerdictResponse, r *adminv1.Ruling) string {
 	case len(r.GetFindings()) > 0:
 		return "rebuild it with the fixed packages"
 	case r.GetDeniesUnscanned() && r.GetUnscanned():
-		return "scan each of its platforms; an admin may need to repair or add a scanner"
+		return "scan each of its platforms, on a base image that the scanner supports; an admin may need to repair or add a scanner"
 	case !gate && (image.GetSigned() == "revoked" || strings.Contains(r.GetWhy(), "was revoked")):
 		return "sign it with another key, or use another image. `pontoon signature revocation list` lists the revocations"
 	case len(r.GetSigners()) == 0:

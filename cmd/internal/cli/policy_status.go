@@ -94,6 +94,8 @@ func formatVulnerabilities(t *adminv1.TagVerdict) string {
 		}
 	}
 	switch text := cmp.Or(strings.Join(counts, ", "), "none"); {
+	case t.GetScanned() == 0 && len(counts) > 0:
+		return text + ", not fully scanned"
 	case t.GetScanned() == 0:
 		return "not scanned"
 	case t.GetScanned() < t.GetPlatforms():

@@ -95,6 +95,8 @@ func (c *call) readReports(d meta.Digest) (reports []platformReport, status stri
 			switch row, err := c.view.ReportIn(c.repository, platform, s.GetName()); {
 			case err != nil:
 				return nil, "", err
+			case meta.IsUnassessed(row): // Harbor has no status for a partial result
+				failed = true
 			case row.GetOutcome() == metav1.ScanOutcome_SCAN_OUTCOME_UNSCANNABLE:
 			case row.GetScanned() != nil:
 				reports = append(reports, platformReport{row, platform})

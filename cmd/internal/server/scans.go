@@ -24,7 +24,8 @@ func (r *registry) openScans(context.Context) error {
 	c.Cache, c.Replicate = r.proxy, r.replicateUncommitted
 	c.Store, c.StoreName, c.Admit = jobStore{r.clientStore, r}, r.store.name, r.admitWrite
 	c.Attempts = r.batch.Begin
-	if r.cfg.ScansNeedCertificate() {
+	if r.cfg.Scan.Registry == "" {
+		c.LoopbackOnlyTrivy = !r.cfg.ScansNeedCertificate()
 		c.Loopback = http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
 			r.server.ServeHTTP(w, req) // The server is created later.
 		})

@@ -1,0 +1,68 @@
+package meta
+
+import (
+	"slices"
+	"strings"
+
+	"google.golang.org/protobuf/proto"
+
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+// Trivy completes a scan even if it cannot assess the image's operating system. The first entry of Report.covered records whether
+// it could. A new field would not be stored before finalization, which is when the upgrade check needs it.
+const assessed, notAssessed = "assessed", "not assessed: "
+
+// SetAssessment records in the report of a completed scan why the operating system was not assessed. reason is empty if it was
+// assessed, or if the image has none.
+func SetAssessment(r *metav1.Report, reason string) {
+	switch {
+	case reason != "":
+		r.Covered = slices.Insert(r.GetCovered(), 0, notAssessed+reason)
+	case LacksAssessment(r):
+		r.Covered = slices.Insert(r.GetCovered(), 0, assessed)
+	}
+}
+
+// assessmentOf returns the entry that SetAssessment added, or "".
+func assessmentOf(r *metav1.Report) string {
+	covered := r.GetCovered()
+	if len(covered) > 0 && (covered[0] == assessed || strings.HasPrefix(covered[0], notAssessed)) {
+		return covered[0]
+	}
+	return ""
+}
+
+// LacksAssessment reports whether an earlier release stored a report of the Trivy program, which may therefore look clean by
+// mistake. It is false for Harbor's adapter, whose version starts with "v" and whose reports name no operating system.
+func LacksAssessment(r *metav1.Report) bool {
+	version, isTrivy := strings.CutPrefix(r.GetProgram(), "Trivy ")
+	return isTrivy && !strings.HasPrefix(version, "v") && !isUnscannable(r) && assessmentOf(r) == ""
+}
+
+// IsUnassessed reports whether the last completed scan could not assess the image's operating system.
+func IsUnassessed(r *metav1.Report) bool { return strings.HasPrefix(assessmentOf(r), notAssessed) }
+
+// CoveredComponents returns the components that a scan has covered, such as "debian 12.5".
+func CoveredComponents(r *metav1.Report) []string {
+	if assessmentOf(r) != "" {
+		return r.GetCovered()[1:]
+	}
+	return r.GetCovered()
+}
+
+// effectiveReport returns a scanner's report, or nil. A completed scan of an image that is encrypted or was not assessed is
+// returned as unscannable. Its vulnerabilities still count.
+func (r *rows) effectiveReport(d Digest, scanner string) *metav1.Report {
+	report := r.reportWithEncryption(d, scanner)
+	if !IsUnassessed(report) {
+		return report
+	}
+	report = proto.CloneOf(report)
+	if report.GetOutcome() == metav1.ScanOutcome_SCAN_OUTCOME_FAILED {
+		report.Scanned = nil // as in finishScan
+		return report
+	}
+	report.Outcome, report.Trouble = metav1.ScanOutcome_SCAN_OUTCOME_UNSCANNABLE, strings.TrimPrefix(assessmentOf(report), notAssessed)
+	return report
+}
