@@ -285,11 +285,13 @@ browser: install-test install-browser install-accessibility build site ## test t
 
 e2e-kubernetes: install-test install-helm build previous ## run the Kubernetes guide on a new cluster (root, cgroup v1) or on the throw-away cluster E2E_KUBECONFIG (ONLY=regexp)
 	@.ci/install kubernetes-clients $(if $(E2E_KUBECONFIG),,kubernetes)
+	go build -o $(BIN)/trivydb ./chaos/internal/trivydb
 	go -C chaos/kube test -c -o $(BIN)/kube-e2e.test ./e2e
 	skip=$$(.ci/marked compose chaos/kube/e2e); cd chaos/kube/e2e; E2E_KUBECONFIG='$(abspath $(E2E_KUBECONFIG))' \
 		./cluster kubernetes $(BIN)/kube-e2e.test -test.v -test.timeout 3h -test.run '$(value ONLY)' -test.skip "$$skip"
 
 e2e-compose: install-test install-compose build ## as root, with cgroup v1: run the Compose file on a new Docker engine
+	go build -o $(BIN)/trivydb ./chaos/internal/trivydb
 	go -C chaos/kube test -c -o $(BIN)/kube-e2e.test ./e2e
 	run=$$(.ci/marked compose chaos/kube/e2e); cd chaos/kube/e2e; ./cluster docker $(BIN)/kube-e2e.test -test.v -test.timeout 1h -test.run "$$run"
 

@@ -35,7 +35,7 @@ func TestTheChartIsLintedDecodedAndItsSettingsAreAccepted(t *testing.T) {
 		"--set=storage=filesystem,persistence.existingClaim=mine,rbac.create=false,serviceAccount.create=false,networkPolicy.enabled=false," +
 			"replicaCount=0,offline.args={snapshot,restore,latest,--to,7}",
 	}
-	for _, name := range []string{"admin/kubernetes.md", "admin/kubernetes-operations.md", "reference/helm-chart.md"} {
+	for _, name := range []string{"admin/kubernetes.md", "admin/kubernetes-operations.md", "admin/install-trivy.md", "reference/helm-chart.md"} {
 		page, err := os.ReadFile("../../deploy/docs/" + name)
 		must(t, err)
 		blocks := pageValues.FindAllStringSubmatch(string(page), -1)

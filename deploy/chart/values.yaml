@@ -178,6 +178,24 @@ agent:
     limits:
       memory: 512Mi
 
+# Vulnerability scanning. Trivy runs in the leader's container, within resources.limits. See docs/admin/install-trivy.md.
+trivy:
+  enabled: false
+  # It needs cp, and a static /usr/local/bin/trivy. No pod starts without this image, so do not store it in this registry.
+  image:
+    repository: ghcr.io/aquasecurity/trivy
+    tag: "0.70.0"
+    digest: ""
+  # Mirrors of the databases, such as mirror.example.com/trivy-db:2. Default: Trivy downloads them from the internet.
+  dbRepository: ""
+  javaDBRepository: ""
+  # The name of a Secret with the keys username and password, for the mirrors.
+  secretRef: ""
+  # More settings of this entry of scan.scanners, such as concurrency, databaseage and env.
+  settings: {}
+  # The source of each pod's own volume for Trivy and its databases, such as ephemeral. Default: emptyDir.
+  volume: {}
+
 # A Secret with tls.crt and tls.key. Default: the cluster issues a certificate.
 tlsSecretName: ""
 

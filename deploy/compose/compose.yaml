@@ -29,20 +29,21 @@ x-node: &node
     start_period: 2m
   depends_on:
     s3: {condition: service_healthy}
+    trivy: {condition: service_completed_successfully, required: false}
 
 services:
   node1:
     <<: *node
     hostname: node1
-    volumes: ["node1:/var/lib/pontoon", "secrets:/secrets:ro"]
+    volumes: ["node1:/var/lib/pontoon", "secrets:/secrets:ro", "trivy:/etc/pontoon:ro,nocopy"]
   node2:
     <<: *node
     hostname: node2
-    volumes: ["node2:/var/lib/pontoon", "secrets:/secrets:ro"]
+    volumes: ["node2:/var/lib/pontoon", "secrets:/secrets:ro", "trivy:/etc/pontoon:ro,nocopy"]
   node3:
     <<: *node
     hostname: node3
-    volumes: ["node3:/var/lib/pontoon", "secrets:/secrets:ro"]
+    volumes: ["node3:/var/lib/pontoon", "secrets:/secrets:ro", "trivy:/etc/pontoon:ro,nocopy"]
 
   # This image has a shell, so it also creates the bucket and the two secrets on its first start.
   s3:
@@ -66,6 +67,30 @@ services:
       interval: 2s
       start_period: 1m
 
+  # `--profile trivy` adds vulnerability scanning: see docs/admin/install-trivy.md. A profile cannot change other services, so this
+  # one copies Trivy and its settings to the nodes' /etc/pontoon. Each node keeps the database in its own volume.
+  trivy:
+    profiles: [trivy]
+    image: ${PONTOON_TRIVY_IMAGE:-ghcr.io/aquasecurity/trivy:0.70.0}
+    network_mode: none
+    cap_drop: [ALL]
+    entrypoint:
+      - /bin/sh
+      - -ec
+      - |
+        cp -f /usr/local/bin/trivy /etc/pontoon/trivy
+        cat > /etc/pontoon/config.yml <<'END'
+        version: 0.1
+        scan:
+          scanners:
+            - name: trivy
+              trivy: /etc/pontoon/trivy
+              env:
+                TRIVY_DB_REPOSITORY: "${TRIVY_DB_REPOSITORY:-}"
+                TRIVY_JAVA_DB_REPOSITORY: "${TRIVY_JAVA_DB_REPOSITORY:-}"
+        END
+    volumes: ["trivy:/etc/pontoon"]
+
   haproxy:
     image: docker.io/library/haproxy:3.2-alpine
     restart: unless-stopped
@@ -83,3 +108,4 @@ volumes:
   node3:
   s3:
   secrets:
+  trivy:

@@ -8,8 +8,10 @@ import (
 	"testing"
 )
 
-//test:compose
-func TestComposeFileKeepsImagesAcrossRestart(t *testing.T) {
+const inCompose = "cd deploy/compose\n"
+
+// newComposeShell returns a shell whose Docker engine has substitutes for the images of the Compose file.
+func newComposeShell(t *testing.T) *shell {
 	host := os.Getenv("E2E_DOCKER_HOST")
 	if host == "" {
 		t.Fatal("E2E_DOCKER_HOST is not set: run make e2e-compose")
@@ -19,8 +21,9 @@ func TestComposeFileKeepsImagesAcrossRestart(t *testing.T) {
 	s.run(`mkdir -p .docker/cli-plugins; ln -s "$(command -v docker-compose)" .docker/cli-plugins/`)
 	t.Cleanup(func() {
 		if t.Failed() {
-			t.Log(s.try(nil, "cd deploy/compose; docker compose logs --tail 15 2>&1"))
+			t.Log(s.try(nil, inCompose+"docker compose logs --tail 15 2>&1"))
 		}
+		s.run(inCompose + "docker compose --profile trivy down --volumes --timeout 1")
 	})
 	nameOf := func(program string) string {
 		return regexp.MustCompile(`image: (\S*/` + program + `:\S*)`).FindStringSubmatch(s.read("deploy/compose/compose.yaml"))[1]
@@ -33,6 +36,12 @@ func TestComposeFileKeepsImagesAcrossRestart(t *testing.T) {
 	} {
 		s.pipe(bytes.NewReader(a.content), "docker load")
 	}
+	return s
+}
+
+//test:compose
+func TestComposeFileKeepsImagesAcrossRestart(t *testing.T) {
+	s := newComposeShell(t)
 	commands := s.guide("Docker Compose", 0)
 	s.run(commands)
 	up, _, _ := strings.Cut(commands, "\n")

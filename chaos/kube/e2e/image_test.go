@@ -43,11 +43,21 @@ func (i *image) copy(from, to string) {
 
 // program adds a program from the PATH as /usr/bin/NAME, with its shared libraries.
 func (i *image) program(source, name string) *image {
-	path, err := exec.LookPath(source)
-	if err != nil {
-		i.s.t.Fatalf("%v: see .ci/install for the programs that the tests need", err)
-	}
+	path := i.s.lookPath(source)
 	i.copy(path, "usr/bin/"+name)
+	return i.libraries(path)
+}
+
+func (s *shell) lookPath(program string) string {
+	path, err := exec.LookPath(program)
+	if err != nil {
+		s.t.Fatalf("%v: see .ci/install for the programs that the tests need", err)
+	}
+	return path
+}
+
+// libraries adds the dynamic linker and the shared libraries of a program.
+func (i *image) libraries(path string) *image {
 	file, err := elf.Open(path)
 	i.s.must(err)
 	defer file.Close()
@@ -75,7 +85,11 @@ func (i *image) busybox() *image {
 
 // pontoonImage returns an image with the layout and configuration that deploy/release uses.
 func (s *shell) pontoonImage(program, name string) archive {
-	i := s.newImage().program(program, "pontoon")
+	return s.newImage().savePontoon(program, name)
+}
+
+func (i *image) savePontoon(program, name string) archive {
+	i.program(program, "pontoon")
 	i.add(tar.Header{Name: "etc/pontoon/config.yml", Mode: 0o644}, []byte("version: 0.1\nhttp:\n  addr: :5000\n"))
 	i.add(tar.Header{Name: "var/lib/pontoon/", Mode: 0o700, Uid: 65532, Gid: 65532}, nil)
 	return i.save(name, `"User": "65532:65532", "Entrypoint": ["/usr/bin/pontoon"], "Cmd": ["serve"]`)

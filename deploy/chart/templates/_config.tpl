@@ -69,6 +69,16 @@
   {{- end }}
   {{- $_ := set $config.auth "oidc" (append ($config.auth.oidc | default list) $issuer) }}
 {{- end }}
+{{- if ($v.trivy).enabled }}
+  {{- $scan := merge ($config.scan | default dict) (dict "directory" "/var/lib/trivy/data") }}
+  {{- range $scan.scanners }}
+    {{- if eq (toString .name) "trivy" }}
+      {{- fail "got trivy.enabled and a scanner named trivy in configData.scan.scanners, expected one of them" }}
+    {{- end }}
+  {{- end }}
+  {{- $scanners := append ($scan.scanners | default list) (include "pontoon.trivyScanner" . | fromYaml) }}
+  {{- $_ := set $config "scan" (set $scan "scanners" $scanners) }}
+{{- end }}
 {{- if ($v.agent).enabled }}
   {{- $agent := include "pontoon.agent" . | fromYaml }}
   {{- $agents := set ($config.agents | default dict) "enabled" true }}

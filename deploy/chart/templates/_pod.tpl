@@ -11,13 +11,19 @@
 {{- end }}
 
 {{- define "pontoon.image" -}}
-{{- $image := .Values.image }}
+{{ include "pontoon.imageName" (list . .Values.image) }}
+{{- end }}
+
+{{/* Takes a list: the root context and the values of an image. */}}
+{{- define "pontoon.imageName" -}}
+{{- $root := first . }}
+{{- $image := last . }}
 {{- $repository := $image.repository }}
-{{- with (.Values.global).imageRegistry | default $image.registry }}
+{{- with ($root.Values.global).imageRegistry | default $image.registry }}
   {{- /* The first component is a host if it has a dot or a port, or is localhost. */}}
   {{- $repository = printf "%s/%s" (trimSuffix "/" .) (regexReplaceAll "^([^/]*[.:][^/]*|localhost)/" $repository "") }}
 {{- end }}
-{{- $repository }}{{ with $image.digest }}@{{ . }}{{ else }}:{{ $image.tag | default .Chart.AppVersion }}{{ end }}
+{{- $repository }}{{ with $image.digest }}@{{ . }}{{ else }}:{{ $image.tag | default $root.Chart.AppVersion }}{{ end }}
 {{- end }}
 
 {{/* The container fields of every pod. */}}
@@ -72,6 +78,13 @@ env:
     value: /etc/pontoon/{{ .path }}
   {{- end }}
   {{- end }}
+  {{- if and ($v.trivy).enabled ($v.trivy).secretRef }}
+  {{- range list "username" "password" }}
+  - name: REGISTRY_SCAN_SCANNERS_{{ (($v.configData).scan).scanners | default list | len }}_ENV_TRIVY_{{ upper . }}
+    valueFrom:
+      secretKeyRef: {name: {{ quote $v.trivy.secretRef }}, key: {{ . }}}
+  {{- end }}
+  {{- end }}
   {{- with $v.extraEnvVars }}{{ toYaml . | nindent 2 }}{{ end }}
 volumeMounts:
   - {name: state, mountPath: /var/lib/pontoon}
@@ -81,6 +94,9 @@ volumeMounts:
   - {name: tmp, mountPath: /tmp}
   {{- if eq $v.storage "filesystem" }}
   - {name: layers, mountPath: /var/lib/registry}
+  {{- end }}
+  {{- if ($v.trivy).enabled }}
+  - {name: trivy, mountPath: /var/lib/trivy}
   {{- end }}
   {{- with $v.extraVolumeMounts }}{{ toYaml . | nindent 2 }}{{ end }}
 {{- end }}
@@ -122,7 +138,12 @@ securityContext:
 {{- $name := include "pontoon.fullname" . -}}
 serviceAccountName: {{ include "pontoon.account" . | quote }}
 {{ include "pontoon.basePod" . }}
-{{- include "pontoon.given" (list 0 (pick $v "initContainers" "dnsConfig" "hostAliases")) }}
+{{- $init := $v.initContainers | default list }}
+{{- /* A recovery must not depend on Trivy's image. */}}
+{{- if and ($v.trivy).enabled (not $v.offline.args) }}
+  {{- $init = append $init (include "pontoon.trivyInstaller" . | fromYaml) }}
+{{- end }}
+{{- include "pontoon.given" (list 0 (set (pick $v "dnsConfig" "hostAliases") "initContainers" $init)) }}
 volumes:
   - name: config
     projected:
@@ -158,6 +179,10 @@ volumes:
   - name: layers
     persistentVolumeClaim:
       claimName: {{ $v.persistence.existingClaim | default (print $name "-layers") | quote }}
+  {{- end }}
+  {{- if ($v.trivy).enabled }}
+  - name: trivy
+    {{- $v.trivy.volume | default (dict "emptyDir" dict) | toYaml | nindent 4 }}
   {{- end }}
   {{- with $v.extraVolumes }}{{ toYaml . | nindent 2 }}{{ end }}
 {{- end }}
