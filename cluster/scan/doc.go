@@ -32,7 +32,7 @@
 //   - SCAN-11: An image with an encrypted layer is given to no scanner. It is reported as unscannable, never as clean.
 //   - SCAN-12: Trivy's package list is stored as a blob that its report keeps. A scan replaces a missing blob. A list that
 //     cannot be stored fails no scan.
-//   - SCAN-13: If Trivy detects an operating system but does not check its packages, the image is reported as unscannable. The
+//   - SCAN-13: If Trivy does not check the packages of an image's operating system, the image is reported as unscannable. The
 //     vulnerabilities of its other packages are kept, and it is rescanned like any image.
 //
 // # Non-guarantees

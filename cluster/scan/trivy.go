@@ -177,6 +177,9 @@ func (y *trivy) scan(ctx context.Context, info scannerInfo, t target) (result, e
 	if err == nil {
 		err = decode(out, &report)
 	}
+	if err == nil && report.Metadata.OS.Family == "" {
+		report.Metadata.OS.Family, err = detectUnknownSystem(ctx, r, argv, t)
+	}
 	if err != nil {
 		return result{}, err
 	}

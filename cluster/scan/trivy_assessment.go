@@ -1,9 +1,32 @@
 package scan
 
 import (
+	"context"
 	"slices"
 	"strings"
 )
+
+const (
+	// unknownFamily is Trivy's name for an operating system that it does not recognize.
+	unknownFamily = "none"
+	// systemFiles matches the files that indicate an operating system. Images built with Nix rarely have an os-release file.
+	systemFiles = `^(etc/os-release|usr/lib/os-release|nix/store/[^/]+/lib/libc\.so)$`
+)
+
+// detectUnknownSystem returns unknownFamily if an image has one of systemFiles, and otherwise "". Trivy's report of a system such as
+// Arch Linux is the same as that of a static binary. This second run passes the files to Trivy's Debian analyzer, which accepts any
+// text as a version. In the first run, that would overwrite the version of a real Debian.
+func detectUnknownSystem(ctx context.Context, r runner, argv []string, t target) (family string, _ error) {
+	out, err := r.run(ctx, append(argv, "--pkg-types", "os", "--file-patterns", "debian:"+systemFiles, "--", t.reference()), &t)
+	if err != nil {
+		return "", err
+	}
+	var report trivyReport
+	if err := decode(out, &report); err != nil || report.Metadata.OS.Family == "" {
+		return "", err
+	}
+	return unknownFamily, nil
+}
 
 // unassessed returns why Trivy did not check the packages of the image's operating system. It returns "" if Trivy checked them or
 // detected no operating system. Trivy exits with 0 in all these cases (pkg/scan/local/service.go in aquasecurity/trivy).
@@ -14,7 +37,7 @@ func (r trivyReport) unassessed() string {
 	switch {
 	case system.Family == "", system.Family == "activestate": // ActiveState images have only language packages
 		return ""
-	case system.Family == "none":
+	case system.Family == unknownFamily:
 		return "OS packages were not checked: Trivy does not recognize the operating system"
 	case i >= 0 && len(r.Results[i].Vulnerabilities) > 0:
 		return ""

@@ -30,6 +30,15 @@ func TestTrivyReportsAnOperatingSystemThatItDidNotAssess(t *testing.T) {
 	}
 }
 
+func TestASystemThatTrivyDoesNotRecognizeIsUnassessed(t *testing.T) {
+	y := fakeTrivy(t, "0.70.0", `case "$*" in *--file-patterns*) family=debian;; esac
+		echo '{"SchemaVersion": 2, "ArtifactName": "`+sampleTarget().reference()+`", "Metadata": {"OS": {"Family": "'$family'"}}}'`)
+	got, err := y.scan(t.Context(), scannerInfo{}, sampleTarget())
+	if err != nil || !strings.Contains(got.unassessed, "does not recognize") {
+		t.Errorf("got %q, %v", got.unassessed, err)
+	}
+}
+
 func TestAReportWithoutAnAssessmentIsReplacedOnce(t *testing.T) {
 	withHarness(t, func(w *harness) {
 		d := w.image("a", "fedora")

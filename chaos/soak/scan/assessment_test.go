@@ -23,12 +23,16 @@ func TestImagesThatTrivyCannotAssessAreUnscannable(t *testing.T) {
 		want  string
 		files map[string]string
 	}{
-		"static":   {"by trivy: done", nil},
-		"debian":   {"by trivy: done", map[string]string{"etc/debian_version": "12.5\n", status: sound}},
-		"fedora":   {"does not support fedora 40", map[string]string{"etc/fedora-release": "Fedora release 40 (Forty)\n"}},
-		"unstable": {"does not support debian forky/sid", map[string]string{"etc/debian_version": "forky/sid\n", status: sound}},
-		"stripped": {"no package database of debian 12.5", map[string]string{"etc/debian_version": "12.5\n"}},
-		"unknown":  {"does not recognize the operating system", map[string]string{status: sound}},
+		"static":     {"by trivy: done", nil},
+		"debian":     {"by trivy: done", map[string]string{"etc/debian_version": "12.5\n", status: sound}},
+		"fedora":     {"does not support fedora 40", map[string]string{"etc/fedora-release": "Fedora release 40 (Forty)\n"}},
+		"unstable":   {"does not support debian forky/sid", map[string]string{"etc/debian_version": "forky/sid\n", status: sound}},
+		"stripped":   {"no package database of debian 12.5", map[string]string{"etc/debian_version": "12.5\n"}},
+		"arch":       {"does not recognize", map[string]string{"usr/lib/os-release": "ID=arch\n"}},
+		"gentoo":     {"does not recognize", map[string]string{"etc/os-release": "ID=gentoo\n"}},
+		"nix":        {"does not recognize", map[string]string{"nix/store/a-glibc-2.40/lib/libc.so": "/* GNU ld script\n"}},
+		"distroless": {"by trivy: done", map[string]string{"etc/debian_version": "12.5\n", status + ".d/sound": sound}},
+		"unknown":    {"does not recognize the operating system", map[string]string{status: sound}},
 	} {
 		_, err := harness.PushLayers(t.Context(), harness.NewClient(n.URL()), name, "v1", "", program, tarOfFiles(t, c.files))
 		harness.Must(t, err)
