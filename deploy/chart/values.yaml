@@ -191,8 +191,11 @@ trivy:
   javaDBRepository: ""
   # The name of a Secret with the keys username and password, for the mirrors.
   secretRef: ""
-  # More settings of this entry of scan.scanners, such as concurrency, databaseage and env.
-  settings: {}
+  # More settings of this entry of scan.scanners, such as databaseage. These defaults leave memory for the node.
+  settings:
+    concurrency: 1
+    env:
+      GOMEMLIMIT: 400MiB
   # The source of each pod's own volume for Trivy and its databases, such as ephemeral. Default: emptyDir.
   volume: {}
 
