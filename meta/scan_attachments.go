@@ -74,7 +74,16 @@ func (ev *evaluator) suppressed(platform Digest, scanner string, f *metav1.Findi
 // vulnerabilities that its trusted VEX statements suppress in the counts. It is nil if there is no report. The
 // report of an image that is encrypted or was not assessed is unscannable, and can still have vulnerabilities.
 func (v *View) ReportIn(repository string, d Digest, scanner string) (*metav1.Report, error) {
-	report, attachments := v.effectiveReport(d, scanner), v.attachments(repository, d, scanner)
+	return v.withAttachments(v.effectiveReport(d, scanner), repository, d, scanner)
+}
+
+// PartialReportIn is like ReportIn, but returns the scan of an unassessed image as completed. See IsPartlyScanned.
+func (v *View) PartialReportIn(repository string, d Digest, scanner string) (*metav1.Report, error) {
+	return v.withAttachments(v.reportWithEncryption(d, scanner), repository, d, scanner)
+}
+
+func (v *View) withAttachments(report *metav1.Report, repository string, d Digest, scanner string) (*metav1.Report, error) {
+	attachments := v.attachments(repository, d, scanner)
 	if report == nil || attachments == nil {
 		return report, v.err
 	}

@@ -43,6 +43,21 @@ func LacksAssessment(r *metav1.Report) bool {
 // IsUnassessed reports whether the last completed scan could not assess the image's operating system.
 func IsUnassessed(r *metav1.Report) bool { return strings.HasPrefix(assessmentOf(r), notAssessed) }
 
+// IsPartlyScanned reports whether an image has completed scans, and all of them omit its operating system. It is false before
+// version 12, so that other programs start to reject such an image when policies do.
+func (v *View) IsPartlyScanned(repository string, d Digest) (partly bool) {
+	scanners, _ := v.ScannersOf(repository) // the error is kept in rows.err
+	for _, s := range scanners {
+		switch report := v.reportWithEncryption(d, s.GetName()); {
+		case IsUnassessed(report):
+			partly = true
+		case report.GetScanned() != nil && !isUnscannable(report):
+			return false
+		}
+	}
+	return partly && v.system.GetVersion() >= versionOfScaling
+}
+
 // CoveredComponents returns the components that a scan has covered, such as "debian 12.5".
 func CoveredComponents(r *metav1.Report) []string {
 	if assessmentOf(r) != "" {

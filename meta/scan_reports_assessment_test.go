@@ -65,6 +65,9 @@ func TestUnassessedImagesAreListedBeforeFinalizationAndDeniedAfterIt(t *testing.
 	expectFinding("cannot assess: " + app + ":prod-fedora:")
 	c.pulls("prod-fedora", fedora, "quiet")
 	c.must(c.move(fedora))
+	if c.view().IsPartlyScanned(app, fedora) {
+		t.Error("the image is partly scanned before finalization")
+	}
 	c.policy(cleanProdPulls)
 	expectFinding("")
 

@@ -13,7 +13,7 @@ import (
 func (t Tickets) Gone(repository string, ids []string, rest func() error) (gone map[string]bool, err error) {
 	v, prefix := t.v, nameKey(nil, rangeManifest, repository)
 	e := evidence{search: imageSearch{Browser: Browser{v: v}}, repository: repository, gone: map[string]bool{},
-		absent: map[string]bool{}, replaced: map[string][]string{}}
+		absent: map[string]bool{}, replaced: map[string][]string{}, inLanguagePackage: map[string]bool{}}
 	for _, id := range ids {
 		e.gone[id] = true
 	}
@@ -34,7 +34,8 @@ func (t Tickets) Gone(repository string, ids []string, rest func() error) (gone 
 		return err == nil && len(e.gone) > 0
 	})
 	maps.DeleteFunc(e.gone, func(id string, _ bool) bool {
-		return (evicts && len(e.replaced[id]) == 0) || slices.ContainsFunc(e.replaced[id], e.mayBeAbsent)
+		mayBeUnchecked := e.unassessed && !e.inLanguagePackage[id]
+		return mayBeUnchecked || (evicts && len(e.replaced[id]) == 0) || slices.ContainsFunc(e.replaced[id], e.mayBeAbsent)
 	})
 	return e.gone, cmp.Or(err, v.err)
 }
@@ -49,6 +50,10 @@ type evidence struct {
 	// platforms of the untagged images that have it. An unknown platform is "".
 	absent   map[string]bool
 	replaced map[string][]string
+	// unassessed is true if the operating system of a tagged image was not checked. Then only the vulnerabilities in
+	// inLanguagePackage can be gone. They come from unassessed reports, which have no other packages.
+	unassessed        bool
+	inLanguagePackage map[string]bool
 }
 
 func (e *evidence) mayBeAbsent(platform string) bool {
@@ -61,7 +66,9 @@ func (e *evidence) add(d Digest) {
 		e.addUntagged(d)
 		return
 	}
-	if !e.isFullyScanned(d) {
+	if e.lacksOnlyOperatingSystem(d) {
+		e.unassessed = true
+	} else if !e.isFullyScanned(d) {
 		clear(e.gone)
 		return
 	}
@@ -96,14 +103,29 @@ func (e *evidence) isFullyScanned(d Digest) bool {
 	})
 }
 
-// reported returns the vulnerabilities of e.gone that any report of a manifest has.
+// lacksOnlyOperatingSystem reports whether a manifest is unassessed, and its scans are otherwise complete.
+func (e *evidence) lacksOnlyOperatingSystem(d Digest) (unassessed bool) {
+	for _, scanner := range e.search.scannersOf(e.repository) {
+		report := e.search.v.reportWithEncryption(d, scanner)
+		if report.GetScanned() == nil || report.GetOmitted() > 0 || isUnscannable(report) {
+			return false
+		}
+		unassessed = unassessed || IsUnassessed(report)
+	}
+	return unassessed
+}
+
+// reported returns the vulnerabilities of e.gone that any report of a manifest has, and updates e.inLanguagePackage.
 func (e *evidence) reported(d Digest) (ids []string) {
 	prefix := digestKey(nil, rangeFinding, d)
 	e.search.v.scan(prefix, nil, func(k, _ []byte) bool {
-		_, rest := cutName(k[len(prefix):])
+		scanner, rest := cutName(k[len(prefix):])
 		name, _ := cutName(rest[2:]) // after the severity and the class
 		if id := strings.ToUpper(exposureID(name)); e.gone[id] {
 			ids = append(ids, id)
+			if IsUnassessed(e.search.v.report(d, scanner)) {
+				e.inLanguagePackage[id] = true
+			}
 		}
 		return true
 	})

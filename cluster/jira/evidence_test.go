@@ -68,6 +68,22 @@ func TestOnlyACleanScanMakesAVulnerabilityGone(t *testing.T) {
 	}
 }
 
+func TestAnUnassessedImageIsEvidenceOnlyForLanguagePackages(t *testing.T) {
+	const report, unassessed = `put_report {repository: "a/x" digest: %s scanner: "s" report {outcome: 1 covered: %q} %s}`, "not assessed: fedora 40"
+	for previous, want := range map[string]string{"debian 12": first, unassessed: first + ", gone"} {
+		withHarness(t, func(w *harness) {
+			w.push("a/x", "v", "A")
+			w.do(report, digest("A"), previous, "add "+finding)
+			w.lead(15)
+			w.want(first)
+			w.push("a/x", "v", "B")
+			w.do(report, digest("B"), unassessed, "")
+			w.lead(2)
+			w.want(want)
+		})
+	}
+}
+
 func TestCacheNeedsACleanScanOfTheAffectedPlatform(t *testing.T) {
 	const asCache = `envelope {actor {name: "system:proxy" method: "system"}} `
 	withHarness(t, func(w *harness) {

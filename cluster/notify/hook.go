@@ -238,6 +238,7 @@ func findings(v *meta.View, e *metav1.Event) *payload.Findings {
 	report, _ := v.ReportIn(e.GetRepository(), meta.Digest(e.GetAfter()), out.Scanner)
 	scan := summarizeReport(report)
 	out.Totals, out.Fixable, out.Took = scan.Totals, scan.Fixable, scan.Took
+	out.Partial = v.IsPartlyScanned(e.GetRepository(), meta.Digest(e.GetAfter()))
 	return out
 }
 

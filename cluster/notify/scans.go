@@ -21,23 +21,26 @@ func summarizeReport(report *metav1.Report) *payload.Scan {
 }
 
 // worstScan summarizes the current report with the most severe vulnerability of an event's image. It returns nil if no
-// report is left, or if one cannot be read or omits the operating system.
+// report is left, if one cannot be read, or if a partial scan found nothing, which would look clean.
 func worstScan(v *meta.View, e *metav1.Event) *payload.Scan {
 	var worst *metav1.Report
-	scanners, _ := v.ScannersOf(e.GetRepository()) // ReportIn returns the same error
+	partial := v.IsPartlyScanned(e.GetRepository(), meta.Digest(e.GetAfter()))
+	scanners, _ := v.ScannersOf(e.GetRepository()) // PartialReportIn returns the same error
 	for _, s := range scanners {
-		switch report, err := v.ReportIn(e.GetRepository(), meta.Digest(e.GetAfter()), s.GetName()); {
-		case err != nil, meta.IsUnassessed(report):
+		switch report, err := v.PartialReportIn(e.GetRepository(), meta.Digest(e.GetAfter()), s.GetName()); {
+		case err != nil:
 			return nil
 		case report.GetScanned() == nil, report.GetOutcome() == metav1.ScanOutcome_SCAN_OUTCOME_UNSCANNABLE:
 		case worst == nil || highestSeverity(report) > highestSeverity(worst):
 			worst = report
 		}
 	}
-	if worst == nil {
+	if worst == nil || (partial && len(worst.GetCounts()) == 0) {
 		return nil
 	}
-	return summarizeReport(worst)
+	scan := summarizeReport(worst)
+	scan.Partial = partial
+	return scan
 }
 
 // highestSeverity returns -1 for a report without vulnerabilities.

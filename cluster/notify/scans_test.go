@@ -47,8 +47,13 @@ func TestOnlyFirstAndRequestedScansAreReportedAsComplete(t *testing.T) {
 		scan("v2", "slow", "DONE", `add {id: "CVE-1" severity: SEVERITY_HIGH}`, nothing)
 		scan("v2", "fast", "DONE", "", `"scanner":"slow","totals":{"high":1}`)
 
-		w.do(`request_scan {request {repositories: "a/**"}}`)
-		scan("v2", "slow", `DONE covered: "not assessed: fedora 40"`, "", "scan.complete")
+		const unassessed, rescan = `DONE covered: "not assessed: fedora 40"`, `request_scan {request {repositories: %q}}`
+		w.do(rescan, "a/**")
+		scan("v2", "slow", unassessed, "", `"totals":{"high":1},"fixable":0}`) // the other scanner has assessed it
+		w.do(`set_scanners {scanners {name: "slow"}}`)
+		w.do(rescan, "a/x")
+		scan("v2", "slow", unassessed, "", `"totals":{"high":1},"fixable":0,"partial":true}`)
+		scan("v1", "slow", unassessed, "", "scan.complete")
 		w.mu.Lock()
 		defer w.mu.Unlock()
 		if strings.Contains(w.lastAt["ci"], clean) {

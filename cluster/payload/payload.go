@@ -200,7 +200,7 @@ func harborEvent(m Message) any {
 		id, own = "", extension{} // the Jenkins plugin rejects a body with unknown members
 	case f != nil:
 		event, resource["new_findings"] = "SCANNING_COMPLETED", f
-		resource["scan_overview"] = harborScanOverview(m, &Scan{f.Scanner, f.Totals, f.Fixable, f.Took})
+		resource["scan_overview"] = harborScanOverview(m, &Scan{f.Scanner, f.Totals, f.Fixable, f.Took, f.Partial})
 	}
 	return object{
 		"type": event, "occur_at": m.Time.Unix(), "operator": cmp.Or(m.User, "anonymous"),

@@ -21,6 +21,8 @@ type Scan struct {
 	Totals  map[string]int32 `json:"totals"`
 	Fixable int32            `json:"fixable"`
 	Took    time.Duration    `json:"-"`
+	// Partial is true if the packages of the operating system were not checked.
+	Partial bool `json:"partial,omitempty"`
 }
 
 // severities are in ascending order, and capitalized as in Harbor.
@@ -32,10 +34,11 @@ type Findings struct {
 	Count   int32  `json:"count"`
 	// Worst lists up to ten of them, the most severe first.
 	Worst []Finding `json:"worst"`
-	// Totals (by severity), Fixable and Took describe the whole scan report. Only the Harbor format uses them.
+	// Totals (by severity), Fixable, Took and Partial describe the whole scan report. Only the Harbor format uses them.
 	Totals  map[string]int32 `json:"-"`
 	Fixable int32            `json:"-"`
 	Took    time.Duration    `json:"-"`
+	Partial bool             `json:"-"`
 }
 
 // Finding is one vulnerability in one package.
@@ -53,6 +56,10 @@ func harborScanOverview(m Message, f *Scan) object {
 	if f == nil {
 		return object{reportType: object{"scan_status": "Error"}}
 	}
+	status := "Success"
+	if f.Partial {
+		status = "Error" // Harbor has no status for a partial result
+	}
 	highest, total, counts := "None", int32(0), object{}
 	for _, severity := range severities {
 		if n := f.Totals[strings.ToLower(severity)]; n > 0 {
@@ -60,7 +67,7 @@ func harborScanOverview(m Message, f *Scan) object {
 		}
 	}
 	return object{reportType: object{
-		"report_id": m.ID(), "scan_status": "Success", "severity": highest, "complete_percent": 100, "scanner": object{"name": f.Scanner},
+		"report_id": m.ID(), "scan_status": status, "severity": highest, "complete_percent": 100, "scanner": object{"name": f.Scanner},
 		"duration": int64(f.Took.Seconds()), "start_time": m.Time.Add(-f.Took).UTC(), "end_time": m.Time.UTC(),
 		"summary": object{"total": total, "fixable": f.Fixable, "summary": counts},
 	}}
@@ -74,6 +81,9 @@ func (s *Scan) line() string {
 		if n := s.Totals[name]; n > 0 {
 			counts = append(counts, fmt.Sprintf("%d %s", n, name))
 		}
+	}
+	if s.Partial {
+		counts = append(counts, "not fully scanned")
 	}
 	return fmt.Sprintf("Vulnerabilities: %s (scanner: %s)", cmp.Or(strings.Join(counts, ", "), "none"), s.Scanner)
 }

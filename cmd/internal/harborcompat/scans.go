@@ -84,19 +84,18 @@ type platformReport struct {
 	platform meta.Digest
 }
 
-// readReports returns the completed reports of an artifact, newest first. The status is empty if there is nothing to scan. It is
-// statusSuccess only once every scanner has scanned every platform that it supports.
+// readReports returns the reports of an artifact, newest first, once every scanner has scanned every platform that it supports. The
+// status is empty if there is nothing to scan. A partial scan has statusError, and returns no report that would look clean.
 func (c *call) readReports(d meta.Digest) (reports []platformReport, status string, err error) {
 	scanners, readErr := c.view.ScannersOf(c.repository)
 	platforms, err := c.view.Platforms(c.repository, d)
-	var failed, pending bool
+	var failed, pending, partial bool
 	for _, platform := range platforms {
+		partial = partial || c.view.IsPartlyScanned(c.repository, platform)
 		for _, s := range scanners {
-			switch row, err := c.view.ReportIn(c.repository, platform, s.GetName()); {
+			switch row, err := c.view.PartialReportIn(c.repository, platform, s.GetName()); {
 			case err != nil:
 				return nil, "", err
-			case meta.IsUnassessed(row): // Harbor has no status for a partial result
-				failed = true
 			case row.GetOutcome() == metav1.ScanOutcome_SCAN_OUTCOME_UNSCANNABLE:
 			case row.GetScanned() != nil:
 				reports = append(reports, platformReport{row, platform})
@@ -109,9 +108,12 @@ func (c *call) readReports(d meta.Digest) (reports []platformReport, status stri
 	}
 	switch {
 	case failed:
-		status = statusError
+		reports, status = nil, statusError
 	case len(reports) > 0 && pending:
-		status = statusRunning
+		reports, status = nil, statusRunning
+	case partial:
+		status = statusError
+		reports = slices.DeleteFunc(reports, func(r platformReport) bool { return len(r.GetCounts()) == 0 })
 	case len(reports) > 0:
 		status = statusSuccess
 	case pending:
@@ -135,7 +137,7 @@ func (c *call) describeScans(d meta.Digest) (map[string]scanOverview, error) {
 		return nil, err
 	}
 	out := scanOverview{Status: status}
-	if status == statusSuccess {
+	if len(reports) > 0 {
 		out.Summary, err = c.summarize(reports)
 		out.Severity = overallSeverity(out.Summary.worst)
 		out.Scanner = reports[0].describeScanner()
@@ -209,12 +211,12 @@ func (c *call) getVulnerabilities() error {
 	if err != nil {
 		return err
 	}
-	reports, status, err := c.readReports(d)
+	reports, _, err := c.readReports(d)
 	if err != nil {
 		return err
 	}
 	out := map[string]vulnerabilityReport{}
-	if status == statusSuccess {
+	if len(reports) > 0 {
 		out[reportType], err = c.describeVulnerabilities(reports)
 	}
 	return cmp.Or(err, respond(c, out))
