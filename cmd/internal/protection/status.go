@@ -146,7 +146,7 @@ func (j *Job) sharesDataDisk(s *Site, f facts) *adminv1.Loss {
 // have every layer. One region's backup is needed for no loss, so its failure is only a problem.
 func (j *Job) evaluateRegions(ctx context.Context, f facts, problems *[]string) (stores, layers *adminv1.Loss) {
 	layers = &adminv1.Loss{Survivable: true}
-	var shared *adminv1.Loss
+	separate := &adminv1.Loss{Survivable: true}
 	failed, filled, complete := 0, false, false
 	for _, s := range j.cfg.Regions {
 		result, row := j.evaluate(ctx, s, f, problems), f.regions.Named(s.Region)
@@ -159,11 +159,10 @@ func (j *Job) evaluateRegions(ctx context.Context, f facts, problems *[]string) 
 			filled = true
 			complete = complete || row.GetPending().GetBlobs() == 0
 		}
-		if j.placementOf(s).WithOtherStore == Shared {
-			shared = &adminv1.Loss{Detail: "region " + s.Region + " shares a bucket or file system with another", Advice: "move its store"}
-		}
+		shared := j.placementOf(s).WithOtherStore.loss("region " + s.Region + " shares a bucket or file system with another")
+		separate = worse(separate, shared)
 	}
-	stores = worse(layers, shared)
+	stores = worse(layers, separate)
 	if complete || (filled && failed < f.regions.Required()) {
 		return stores, nil
 	}

@@ -81,10 +81,7 @@ func (r *registry) inspectReplica(ctx context.Context, i int) (p protection.Plac
 
 // inspectRegion implements Site.Inspect for a regional store.
 func (r *registry) inspectRegion(ctx context.Context, region string) (p protection.Placement, err error) {
-	shared, err := r.regionSharesStorage(ctx, region)
-	if shared {
-		p.WithOtherStore = protection.Shared
-	}
+	p.WithOtherStore, err = r.regionSharesStorage(ctx, region)
 	p.RulesUnread = r.comparisonFailed(ctx, err)
 	return r.checkRules(ctx, r.regionStores[region].bucket, p)
 }
@@ -97,20 +94,21 @@ func (r *registry) comparisonFailed(ctx context.Context, err error) bool {
 	return err != nil
 }
 
-// regionSharesStorage reports whether a region's store is in the bucket or file system of another. Directories that are declared
-// as shared are not compared.
-func (r *registry) regionSharesStorage(ctx context.Context, region string) (bool, error) {
+// regionSharesStorage returns whether a region's store is in the bucket or file system of another.
+func (r *registry) regionSharesStorage(ctx context.Context, region string) (worst protection.Sharing, _ error) {
 	own, _ := r.cfg.Region(region)
 	for _, s := range r.regionalStores(ctx) {
 		other, configured := r.cfg.Region(s.Region)
-		if !configured || s.Region == region || other.Storage.Filesystem.Shared {
+		if !configured || s.Region == region {
 			continue
 		}
-		if sharing, err := r.sharesStorage(ctx, own.Storage, other.Storage); sharing == protection.Shared || err != nil {
-			return err == nil, err
+		sharing, err := r.sharesStorage(ctx, own.Storage, other.Storage)
+		worst = max(worst, sharing)
+		if worst == protection.Shared || err != nil {
+			return worst, err
 		}
 	}
-	return false, nil
+	return worst, nil
 }
 
 // onDataDisk returns whether c is on the file system of the data directory.

@@ -92,9 +92,9 @@ func (r *registry) OnlyInRegion(ctx context.Context, region string, visit func(m
 		return visit(d, l.Size)
 	})
 	if own, _ := r.cfg.Region(region); own.Storage.IsBucket() && r.CanReadRegion(ctx, region) {
-		if shared, err := r.regionSharesStorage(ctx, region); err != nil {
+		if sharing, err := r.regionSharesStorage(ctx, region); err != nil {
 			warnings = append(warnings, "the store of another region may be in the same bucket: "+err.Error())
-		} else if shared {
+		} else if sharing == protection.Shared {
 			warnings = append(warnings, "the store of another region is in the same bucket: do NOT delete the bucket")
 		}
 	}
