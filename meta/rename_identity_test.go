@@ -324,3 +324,16 @@ func TestACacheCannotCoverAnAlias(t *testing.T) {
 		restore_repository {repository: "b/new" life: %[1]d done: true}`, life)
 	s.wantOldNameServes("a/old")
 }
+
+func TestUpgradeDeletesAnAliasThatACacheCovers(t *testing.T) {
+	s := smallRepository(t, versionOfRevocations)
+	s.renameTo("b/new")
+	s.accept(`remote name=hub
+		set_proxy {proxy {repositories: "a/**" remote: "hub" allow: "**"}}`)
+	s.wantOldNameServes("b/new")
+	if got, err := s.view().CheckUpgrade(0); len(got) != 1 || !strings.HasSuffix(got[0].Message, "a/old") {
+		t.Errorf("the upgrade announces %v, %v", got, err)
+	}
+	s.accept("raise-version to=12")
+	s.wantOldNameServes("a/old")
+}

@@ -38,6 +38,8 @@ var upgradeChecks = []struct {
 		"let an upgraded leader scan them, which `pontoon vulnerability scan` requests for images that are not in use"},
 	{versionOfScaling, (*View).aliasesToEnd, "deletes these aliases, because their repositories were deleted",
 		"change the clients that pull them, and run `pontoon repo alias delete NAME`"},
+	{versionOfScaling, (*View).aliasesInCaches, "deletes these aliases, so that pull-through caches serve their names",
+		"change the clients that pull them, and run `pontoon repo alias delete NAME`"},
 	{versionOfScaling, (*View).revocationsToMove, "applies these revocations again, which a rename had lifted",
 		"revoke under the new name, or delete the revocation"},
 	{versionOfScaling, (*View).strandedRevocations, "cannot move these revocations, whose repositories were deleted or renamed",

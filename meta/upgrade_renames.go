@@ -31,6 +31,10 @@ func (t *txn) upgradeRenames() {
 		}
 	})
 	for _, alias := range allRows[metav1.Alias](&t.rows, prefixKey(nil, rangeAlias)) {
+		if t.proxyOf(alias.GetName()) != nil {
+			t.dropAlias(alias)
+			continue
+		}
 		if !t.isOrphaned(alias) {
 			continue
 		}
@@ -91,6 +95,16 @@ func (r *rows) isOrphaned(alias *metav1.Alias) bool {
 func (v *View) aliasesToEnd(int64) (names []string) {
 	for _, alias := range allRows[metav1.Alias](&v.rows, prefixKey(nil, rangeAlias)) {
 		if v.isOrphaned(alias) && v.repository(alias.GetTarget()) != nil {
+			names = append(names, alias.GetName())
+		}
+	}
+	return names
+}
+
+// aliasesInCaches returns the aliases whose names belong to a pull-through cache that was created before version 12.
+func (v *View) aliasesInCaches(int64) (names []string) {
+	for _, alias := range allRows[metav1.Alias](&v.rows, prefixKey(nil, rangeAlias)) {
+		if v.proxyOf(alias.GetName()) != nil {
 			names = append(names, alias.GetName())
 		}
 	}
