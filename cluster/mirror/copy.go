@@ -48,10 +48,15 @@ func newPair(local localSide, base *remote.Client) *pair {
 	limits := remote.Limits{RequestsPerSecond: rule.GetRequestsPerSecond(), BytesPerSecond: rule.GetBytesPerSecond()}
 	limited := transfer.ForJob(base, "mirror").Limited(limits)
 	p := &pair{
-		rule:   rule,
-		base:   base,
-		local:  local,
-		remote: remoteSide{transfer.Remote(limited), limited, !rule.GetPull() && local.snapshot == nil},
+		rule:  rule,
+		base:  base,
+		local: local,
+		remote: remoteSide{
+			Registry:       transfer.Remote(limited),
+			client:         limited,
+			isTarget:       !rule.GetPull() && local.snapshot == nil,
+			ignoresAliases: pullsPattern(rule),
+		},
 	}
 	p.source, p.target = p.local, p.remote
 	if rule.GetPull() {
@@ -73,6 +78,11 @@ func newPair(local localSide, base *remote.Client) *pair {
 	c.Patience = maxRateLimitWait
 	p.waitingCopier = transfer.New(c)
 	return p
+}
+
+// pullsPattern reports whether a rule pulls the repositories that it finds in the source's catalog.
+func pullsPattern(rule *metav1.MirrorRule) bool {
+	return rule.GetPull() && strings.Contains(rule.GetRepositories(), "*")
 }
 
 // renameOf returns the mapping from local to remote repository names.

@@ -48,6 +48,9 @@ func (p *pair) copyDigest(ctx context.Context, r route, d meta.Digest, count *me
 	case !pinned:
 		return p.copyAttachments(ctx, r, d, count)
 	}
+	if found, err := p.source.lookup(ctx, r.from, d.String()); found.digest == "" {
+		return err
+	}
 	switch changed, err := p.copy(ctx, r, d, count); {
 	case errors.Is(err, transfer.ErrGone):
 	case err != nil:

@@ -60,6 +60,8 @@ type remoteSide struct {
 	client *remote.Client
 	// isTarget means that lookups precede a write.
 	isTarget bool
+	// ignoresAliases means that lookups find nothing under a former name. A task may be older than the rename of its repository.
+	ignoresAliases bool
 }
 
 // Manifest implements transfer.Reader.
@@ -114,6 +116,9 @@ func (t remoteSide) lookup(ctx context.Context, repository, reference string) (t
 	if e, ok := errors.AsType[*remote.Error](err); ok && e.Status == http.StatusPreconditionFailed && t.isTarget {
 		d, _ := asDigest(reference)
 		return tagValue{digest: cmp.Or(d, hiddenDigest)}, nil
+	}
+	if s.ByAlias && t.ignoresAliases {
+		return tagValue{}, nil
 	}
 	return tagValue{s.Digest, s.Written, s.Pushed, s.Writable}, ignoreNotFound(err)
 }

@@ -41,7 +41,7 @@ type coverage struct {
 
 func (p *pair) coverage(ctx context.Context) (coverage, error) {
 	listed, err := p.repositories(ctx)
-	if err != nil || !p.rule.GetPull() || !strings.Contains(p.rule.GetRepositories(), "*") {
+	if err != nil || !pullsPattern(p.rule) {
 		return coverage{names: listed}, err
 	}
 	var unlisted []string

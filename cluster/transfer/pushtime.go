@@ -35,6 +35,8 @@ type TagState struct {
 	Pushed  *metav1.PushTime
 	// Writable reports whether the caller may correct Pushed.
 	Writable bool
+	// ByAlias reports whether the requested name is the alias of a renamed repository.
+	ByAlias bool
 }
 
 // Inspect looks up a tag or a digest with a HEAD request.
@@ -43,6 +45,7 @@ func (r Registry) Inspect(ctx context.Context, repository, reference string) (s 
 	if err != nil {
 		return s, err
 	}
+	s.ByAlias = header.Get(meta.HeaderRenamedTo) != ""
 	s.Written, _ = meta.ParseWritten(header.Get(meta.HeaderWritten))
 	s.Pushed, s.Writable = meta.ParsePushed(header.Get(meta.HeaderPushed)), header.Get(meta.HeaderPushedWritable) != ""
 	if s.Pushed == nil && s.Written != nil { // An earlier release reports only the time of the last write.

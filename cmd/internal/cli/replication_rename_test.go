@@ -2,7 +2,9 @@ package cli
 
 import (
 	"net/http"
+	"strings"
 	"testing"
+	"time"
 
 	"github.com/pontoon-registry/pontoon/blobs/remotetest"
 )
@@ -97,4 +99,27 @@ func TestRepeatingARenameLosesNothingWithTwoWayDeletions(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestAPullMirrorRetriesNoCopyThroughAnAlias(t *testing.T) {
+	inPair(t, 0, func(source, target *mirrorRig) {
+		pinned := source.push(appRepository+":v1", "pinned")
+		source.pin(appRepository, pinned)
+		source.push(appRepository+":v1", "1")
+		target.setRemote(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			if strings.Contains(r.URL.Path, "/blobs/") {
+				w.WriteHeader(http.StatusForbidden)
+				return
+			}
+			source.v2.ServeHTTP(w, r)
+		}))
+		target.wantOutput(pullMirror)
+		target.wantFailure("run team/dr")
+
+		source.rename(appRepository, "other/app", func() {})
+		target.setRemote(source.v2)
+		time.Sleep(10 * time.Minute)
+		target.wantEqual(target.tag(appRepository, "v1"), "")
+		target.wantEqual(target.tag(appRepository, pinned.Digest.String()), "")
+	})
 }
