@@ -133,7 +133,7 @@ func (l regionLayer) isInOtherStore(ctx context.Context, s RegionStore, reader *
 			return true, nil
 		}
 		if err != nil {
-			unchecked = fmt.Errorf("%w: %w", errNoSource, storeError(other.Region, err))
+			unchecked = fmt.Errorf("%w: %s: %w", errNoSource, l.Digest, storeError(other.Region, err))
 		}
 	}
 	return false, unchecked

@@ -124,6 +124,29 @@ func TestABucketOfTheSameNameHasTheBackupsOnlyIfItListsThem(t *testing.T) {
 	}
 }
 
+// The server responds as in https://docs.aws.amazon.com/AmazonS3/latest/API/API_GetObject.html.
+func TestABucketOfTheSameNameHasAnImportedStoreUnlessItLacksALayer(t *testing.T) {
+	key := blobs.OldFolder + "blobs/sha256/aa/" + strings.Repeat("a", 64) + "/data"
+	codes := map[int]string{http.StatusForbidden: "AccessDenied", http.StatusNotFound: "NoSuchKey"}
+	for status, want := range map[int]bool{http.StatusOK: true, http.StatusForbidden: true, http.StatusNotFound: false} {
+		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			if r.URL.Path == "/pontoon/old/"+key {
+				w.WriteHeader(status)
+				fmt.Fprintf(w, "<Error><Code>%s</Code></Error>", codes[status])
+			}
+		}))
+		t.Cleanup(server.Close)
+		const bucket = "bucket: pontoon, region: us-east-1, accesskey: a, secretkey: b, forcepathstyle: true"
+		c := parseConfig(t, "version: 0.1\nstorage: {s3: {"+bucket+", regionendpoint: '"+server.URL+"'}}\n"+
+			"stores: [{name: old, s3: {"+bucket+", rootdirectory: /old, regionendpoint: 'http://127.0.0.1:1'}}]")
+		c.Regions = []config.RegionConfig{{Name: "eu", Storage: c.Storage}}
+		r := &registry{cfg: c.Config}
+		if got := r.regionContains(t.Context(), "eu", c.Stores[0].Storage, key); got != want {
+			t.Errorf("status %d: got %v", status, got)
+		}
+	}
+}
+
 // inspectedDriver is a bucket with a fixed result of Inspect.
 type inspectedDriver struct {
 	bucket.Driver

@@ -218,9 +218,22 @@ func (r *registry) regionContains(ctx context.Context, region string, old config
 	}
 	ctx, cancel := context.WithTimeout(ctx, storeRequestTimeout)
 	defer cancel()
+	if otherRoot {
+		return mayHaveImported(ctx, alias, key)
+	}
 	_, err := r.regionStores[region].bucket.Old.Stat(ctx, key) // One bucket can have several endpoints.
-	undecided := otherRoot || !errors.Is(err, blobs.ErrNotFound)
-	return err == nil || (undecided && own.Storage.SameBucket(alias))
+	return err == nil || (!errors.Is(err, blobs.ErrNotFound) && own.Storage.SameBucket(alias))
+}
+
+// mayHaveImported returns false only if a bucket responds, and lacks the key of an imported layer under its root directory.
+func mayHaveImported(ctx context.Context, location config.StorageConfig, key string) bool {
+	b, err := bucket.Open(ctx, location.ForBucket())
+	if err != nil {
+		return true
+	}
+	defer func() { _ = b.Close() }() // Nothing was written.
+	_, err = b.Old.Stat(ctx, key)
+	return !errors.Is(err, blobs.ErrNotFound)
 }
 
 // containsDirectory reports whether inner is outer or below it, also through links and second mounts.
