@@ -232,6 +232,9 @@ func (p *pair) copyAttachments(ctx context.Context, r route, subject meta.Digest
 	if has, err := p.target.lookup(ctx, r.to, subject.String()); has.digest == "" {
 		return cmp.Or(err, errNoSubject)
 	}
+	if gone, err := p.hasLeftRule(ctx, r, subject); gone || err != nil {
+		return err
+	}
 	changed, err := p.copy(ctx, r, subject, count)
 	if changed && err == nil {
 		count.Copied++
@@ -240,6 +243,15 @@ func (p *pair) copyAttachments(ctx context.Context, r route, subject meta.Digest
 		return nil
 	}
 	return err
+}
+
+// hasLeftRule reports whether a rule that pulls by pattern no longer finds a manifest, for example after a rename at the source.
+func (p *pair) hasLeftRule(ctx context.Context, r route, d meta.Digest) (bool, error) {
+	if !pullsPattern(p.rule) {
+		return false, nil
+	}
+	found, err := p.source.lookup(ctx, r.from, d.String())
+	return found.digest == "", err
 }
 
 // transfer copies a manifest and its content. It sets Overwrite so that copyTarget decides on signature tags. tag is empty,

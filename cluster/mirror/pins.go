@@ -48,7 +48,7 @@ func (p *pair) copyDigest(ctx context.Context, r route, d meta.Digest, count *me
 	case !pinned:
 		return p.copyAttachments(ctx, r, d, count)
 	}
-	if found, err := p.source.lookup(ctx, r.from, d.String()); found.digest == "" {
+	if gone, err := p.hasLeftRule(ctx, r, d); gone || err != nil {
 		return err
 	}
 	switch changed, err := p.copy(ctx, r, d, count); {
