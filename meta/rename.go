@@ -3,6 +3,7 @@ package meta
 import (
 	"cmp"
 	"slices"
+	"sync"
 
 	"google.golang.org/protobuf/proto"
 
@@ -94,9 +95,14 @@ type renamer struct {
 	tx       *txn
 	row      *metav1.Rename
 	from, to string
+	// lastDeletion returns the wall time at which the last repository with the new name was deleted, or 0.
+	lastDeletion func() int64
 }
 
-func (t *txn) renamer(row *metav1.Rename) renamer { return renamer{t, row, row.GetFrom(), row.GetTo()} }
+func (t *txn) renamer(row *metav1.Rename) renamer {
+	lastDeletion := sync.OnceValue(func() int64 { return t.lastDeletionOf(row.GetTo()) })
+	return renamer{t, row, row.GetFrom(), row.GetTo(), lastDeletion}
+}
 
 func (r renamer) save() { r.tx.put(nameKey(nil, rangeRename, r.from), r.row) }
 

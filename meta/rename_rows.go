@@ -285,6 +285,7 @@ func (r renamer) copyTag(key, value []byte) (int, error) {
 	row := &metav1.Tag{}
 	r.tx.decode(key, value, row)
 	d := Digest(row.GetDigest())
+	r.supersedeEarlierTag(tag, row)
 	r.tx.replaceTag(r.to, tag, nil, row)
 	r.tx.putEmpty(taggedKey(nil, r.to, d, tag))
 	r.row.Copied++

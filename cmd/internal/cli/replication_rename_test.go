@@ -73,9 +73,11 @@ func TestRepeatingARenameLosesNothingWithTwoWayDeletions(t *testing.T) {
 			}
 			want := map[string]remotetest.Image{"v1": source.push("team/app:v1", "1")}
 			source.push("team/app:latest", "1")
+			target.push("team/app:local", "5")
 			waitForMirrors()
 			source.rename("team/app", "team/new", waitForMirrors)
 			want["latest"] = source.push("team/new:latest", "2")
+			want["local"] = target.push("team/new:local", "6")
 			want["v3"] = target.push("team/new:v3", "3")
 			want["v4"] = target.push("team/app:v4", "4")
 
@@ -122,4 +124,27 @@ func TestAPullMirrorRetriesNoCopyThroughAnAlias(t *testing.T) {
 		target.wantEqual(target.tag(appRepository, "v1"), "")
 		target.wantEqual(target.tag(appRepository, pinned.Digest.String()), "")
 	})
+}
+
+func TestARenamedRepositoryReplacesTheCopyOfItsPredecessor(t *testing.T) {
+	for name, vacate := range map[string]func(*mirrorRig){
+		"deleted": func(rig *mirrorRig) { rig.do(`delete_repository {repository: %q limit: 100}`, appRepository) },
+		"renamed": func(rig *mirrorRig) {
+			rig.rename(appRepository, "team/legacy", func() {})
+			rig.do(`remove_alias {name: %q}`, appRepository)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inBothDirections(t, func(source, target, owner *mirrorRig) {
+				successor := source.push("team/next:latest", "successor")
+				time.Sleep(time.Minute)
+				source.push(appRepository+":latest", "predecessor")
+				owner.runMirror()
+				vacate(source)
+				source.rename("team/next", appRepository, func() {})
+				owner.runMirror()
+				target.wantEqual(target.tag(appRepository, "latest"), successor.Digest)
+			})
+		})
+	}
 }
