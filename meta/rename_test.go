@@ -27,7 +27,7 @@ var (
 		rangeRename, rangeAlias, rangeFormerNames, rangeTombstone, rangeInheritedTag, rangeRenamedLife, // describe the name itself
 		rangeLife,                                                  // earlier repositories of that name
 		rangeDue, rangeUpload, rangeMirrorUpload, rangeScanRequest, // expire
-		rangeSeen, rangeMirrorFailure, rangeTicket, // describe other systems
+		rangeSeen, rangeMirrorFailure, rangeTicket, rangeRevokedVerdict, // describe other systems
 		rangeSighting, rangeUpstreamTag, rangeDescribed, rangeUpstreamListing, // only in caches, which cannot be renamed
 	}
 	// unaffectedRanges have no repository in their keys.

@@ -54,8 +54,8 @@ func (c *call) admittedManifest(tag string, d meta.Digest, head bool) (*manifest
 // take "not found" for an ordinary deletion, and keep serving its copy.
 func (c *call) denialOfMissing(d meta.Digest) error {
 	err := c.Ledger.View(c.r.Context(), meta.Read{Local: true}, func(v *meta.View) error {
-		revocation, err := v.Revocation(c.name, d, nil)
-		if revocation == nil {
+		revoked, err := v.RevokedAndDeleted(c.name, d)
+		if !revoked {
 			return err
 		}
 		return meta.Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_VERDICT, "%sthe image was revoked and deleted", meta.ViolationPrefix)

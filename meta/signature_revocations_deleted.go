@@ -1,0 +1,69 @@
+package meta
+
+import (
+	"bytes"
+	"slices"
+
+	"github.com/pontoon-registry/pontoon/meta/policy"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+// Another cluster's cache keeps serving an image that this cluster has deleted, unless a revocation applies to the image. The trash
+// has the signatures of a deleted image. If one of them is revoked, rangeRevokedVerdict keeps them afterwards.
+const rangeRevokedVerdict byte = 0x8a // name repository, digest -> Verdict with only former
+
+func (r *rows) hasRevokedSignature(repository string, signatures []*metav1.Judgement) bool {
+	return slices.ContainsFunc(signatures, func(j *metav1.Judgement) bool { return r.revokedSignature(repository, j) != nil })
+}
+
+// keepRevokedSignatures records the signatures of a manifest that leaves its repository or the trash, if one of them is revoked.
+func (t *change) keepRevokedSignatures(repository string, d Digest, signatures []*metav1.Judgement) {
+	if t.system.GetVersion() < versionOfScaling || len(signatures) == 0 {
+		return
+	}
+	key := inRepository(nil, rangeRevokedVerdict, repository, d)
+	if t.hasRevokedSignature(repository, signatures) {
+		t.put(key, &metav1.Verdict{Former: signatures})
+	} else {
+		t.delIfExists(key)
+	}
+}
+
+// signaturesOfDeleted returns the known signatures of a manifest that a repository no longer has.
+func (r *rows) signaturesOfDeleted(repository string, d Digest) []*metav1.Judgement {
+	all := r.held(r.life(repository), d).GetVouched()
+	for _, former := range allRows[metav1.FormerLife](r, livesPrefix(repository)) {
+		all = append(all, r.held(Life{repository, former.GetCreated().GetIndex()}, d).GetVouched()...)
+	}
+	for _, name := range append(r.formerNames(repository).GetAliases(), repository) {
+		all = append(all, lookup[metav1.Verdict](r, inRepository(nil, rangeRevokedVerdict, name, d)).GetFormer()...)
+	}
+	return all
+}
+
+// RevokedAndDeleted reports whether a manifest that a repository no longer has was revoked, or fails a signature policy that denies
+// pulls because a signature was revoked. The manifest's tags are unknown, so the policies of all tags apply.
+func (v *View) RevokedAndDeleted(repository string, d Digest) (bool, error) {
+	if v.revoked(repository, metav1.Revoked_REVOKED_IMAGE, d.Bytes()) != nil {
+		return true, v.err
+	}
+	signatures := v.signaturesOfDeleted(repository, d)
+	if !v.hasRevokedSignature(repository, signatures) {
+		return false, v.err
+	}
+	effective := v.policyOf(repository)
+	hasSigned := func(name string) bool {
+		id := signerNamed(effective, name).GetId()
+		return slices.ContainsFunc(signatures, func(j *metav1.Judgement) bool {
+			return bytes.Equal(j.GetSigner(), id) && isValidSignature(j) && v.revokedSignature(repository, j) == nil
+		})
+	}
+	for _, rule := range effective.GetRequirements() {
+		missing := len(slices.DeleteFunc(slices.Clone(rule.GetSigners()), hasSigned))
+		unmet := missing == len(rule.GetSigners()) || (rule.GetAll() && missing > 0)
+		if unmet && rule.GetRefusePulls() && policy.Covers(rule.GetRepositories(), repository) {
+			return true, v.err
+		}
+	}
+	return false, v.err
+}
