@@ -139,6 +139,17 @@ func TestSettingsHaveTheMeaningOfHarborsVersion(t *testing.T) {
 	}
 }
 
+// In Harbor 2.7.4, server/middleware/security/basic_auth.go treats a failed login as anonymous, and common/security/robot/context.go
+// grants public projects only together with a robot's other permissions in projects.
+func TestDifferencesInPublicPullsAreReported(t *testing.T) {
+	h := harbortest.Start(t, "v2.7")
+	c := convert(t, h)
+	c.wantNote(wrongLogins, "library")
+	c.wantNote(robotsPullPublic, "robot$inventory")
+	h.Set("/systeminfo", `{"harbor_version":"v2.10.0"}`)
+	convert(t, h).want("!These robots can pull from public")
+}
+
 func TestFiltersAreNeverDropped(t *testing.T) {
 	h := harbortest.Start(t, "main")
 	h.Edit("/replication/policies?sort=id&"+firstPage, `"v\*"`, `"v?"`)

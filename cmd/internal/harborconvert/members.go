@@ -68,6 +68,7 @@ func (p *part) convertMembers(ctx context.Context) error {
 	p.access = append(p.access, &adminv1.Object{Name: p.project.Name, Spec: &adminv1.Object_Project{Project: spec}})
 	if spec.GetPublic() {
 		p.note(viewerGains)
+		p.note(wrongLogins, p.project.Name)
 	}
 	var objects []*adminv1.Object
 	for _, m := range members {

@@ -16,7 +16,10 @@ var (
 		"Review guests and public projects."}
 	robotGains = &topic{Wider,
 		"A robot that pulls can also list and read scan results; one that pushes can scan and describe; one that deletes can pin.",
-		"No robot pulls, pushes or deletes more than in Harbor. Review them with `pontoon robot list`."}
+		"No robot pushes, deletes or pulls private images more than in Harbor. Review them with `pontoon robot list`."}
+	robotsPullPublic = &topic{Wider,
+		"These robots can pull from public projects. Harbor denied that to a system robot without effective permissions in projects.",
+		"If that is too much, make the projects private: anybody can pull from them without a login."}
 	systemAdmins = &topic{Wider,
 		"System admins become admins of the whole cluster, including its other projects, nodes and backups.",
 		"Review the rule harbor-admins."}
@@ -24,7 +27,7 @@ var (
 		"Roles are granted by name: a user, group or project that Pontoon already has, such as admin, is taken for Harbor's.",
 		"Check `pontoon user list` and `pontoon project list` before you apply the files."}
 	oidcNames = &topic{Wider,
-		"Until their CLI secrets are imported, the roles of OIDC users go to whoever logs in with the name in the files.",
+		"Until the credentials are imported, the roles of OIDC users go to whoever logs in with the name in the files.",
 		"Import the credentials with Harbor's key file, which ties each name to its OIDC subject."}
 	unresolvedUsers = &topic{Wider,
 		"These names are unverified: they are taken from Harbor, and may belong to others in Pontoon.",
@@ -75,6 +78,9 @@ var (
 	initialRule = &topic{Action,
 		"The access files remove the rule initial, which would give every imported user full access.",
 		"Give roles to the users who depend on that rule."}
+	wrongLogins = &topic{Action,
+		"Harbor serves these public projects despite a wrong login, such as that of a user who has left. Pontoon responds with 401.",
+		"Search the log of Harbor's core for 'failed to authenticate', and repair or remove the logins of those clients."}
 	largeSet = &topic{Action,
 		"These directories have more than 20,000 objects, the limit of one apply.",
 		"Apply the files of projects in parts, each with its own --source. Apply retention-inactive.yml before other settings."}

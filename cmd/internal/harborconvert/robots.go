@@ -144,7 +144,12 @@ func (p *part) convertSystemRobots(ctx context.Context) error {
 // patternsByRole returns the repositories in which a system robot has each role, and the actions that it loses.
 func (p *part) patternsByRole(r harbor.Robot) (patterns map[string][]string, lost []string) {
 	byProject, lost := accessByProject(r)
-	if len(lost) > 0 && len(byProject) > 0 && p.System.Minor() < combinesRobotPermissions {
+	ignored := len(lost) > 0 && len(byProject) > 0 && p.System.Minor() < combinesRobotPermissions
+	isPublic := func(project harbor.Project) bool { return project.Has("public") }
+	if (ignored || len(byProject) == 0) && slices.ContainsFunc(p.projects, isPublic) {
+		p.note(robotsPullPublic, r.Login)
+	}
+	if ignored {
 		p.note(ignoredRobotProjects, r.Login)
 		return nil, lost
 	}
