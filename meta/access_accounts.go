@@ -105,7 +105,7 @@ func CheckAccount(subject string, a *metav1.Account) error {
 
 // SameAccount reports whether two accounts are equal, ignoring their timestamps.
 func SameAccount(a, b *metav1.Account) bool {
-	return a.GetSource() == b.GetSource() && a.GetId() == b.GetId() &&
+	return a.GetSource() == b.GetSource() && a.GetId() == b.GetId() && a.GetPlaceholder() == b.GetPlaceholder() &&
 		a.GetAbsent() == b.GetAbsent() && slices.Equal(a.GetGroups(), b.GetGroups())
 }
 
@@ -142,6 +142,9 @@ func (t accounts) noteAccount(c *metav1.NoteAccount) (*metav1.Result, error) {
 	} else if err := t.takeName(subject, old, row); err != nil {
 		return nil, err
 	}
+	if err := t.checkAssignedName(subject, old, row); err != nil {
+		return nil, err
+	}
 	if err := t.rename(subject, row); err != nil {
 		return nil, err
 	}
@@ -171,7 +174,7 @@ func (t accounts) takeName(subject string, old, next *metav1.Account) error {
 	case old == nil:
 		return t.tx.access().checkFormerName(subject, next)
 	case withinLDAP && !t.tx.access().NameReserved(subject, t.tx.wall):
-		t.dropAccount(subject)
+		t.deleteAccount(subject)
 		return nil
 	case issuerMoved(old, next) && !withinLDAP:
 		former, _, _ := strings.Cut(old.GetId(), "#")
@@ -245,7 +248,7 @@ func (t accounts) forgetAccount(c *metav1.ForgetAccount) (*metav1.Result, error)
 	if c.GetSeen() != 0 && t.tracksNames() {
 		t.expireAccount(c.GetSubject(), row)
 	} else {
-		t.dropAccount(c.GetSubject())
+		t.deleteAccount(c.GetSubject())
 	}
 	return nil, nil
 }
@@ -254,7 +257,7 @@ func (t accounts) forgetAccount(c *metav1.ForgetAccount) (*metav1.Result, error)
 func (t accounts) expireAccount(subject string, row *metav1.Account) {
 	t.dropExternalSecrets(subject)
 	if !t.tx.access().NameReserved(subject, t.tx.wall) {
-		t.dropAccount(subject)
+		t.deleteAccount(subject)
 		return
 	}
 	row.Expired = true
@@ -269,6 +272,12 @@ func (t accounts) dropExternalSecrets(subject string) {
 			t.tx.del(secretKey(nil, subject, s.ID))
 		}
 	}
+}
+
+// deleteAccount is dropAccount for a user who does not continue under another name or source.
+func (t accounts) deleteAccount(subject string) {
+	t.dropAccount(subject)
+	t.endPeriod(subject, &metav1.NamePeriod{NextSubject: subject, AccountDeleted: true})
 }
 
 // dropAccount deletes an account and its secrets. A disabled name stays disabled.

@@ -271,6 +271,7 @@ func (r *restorer) copyNewestRanges() {
 	r.rewriteTombstones(newest, m.rules)
 	r.returnRevocations(newest)
 	r.updateCreators(newest)
+	r.revokeRemoteLogins(newest)
 }
 
 // rewriteTombstones prevents a restore from bypassing a tag protection (META-10). Clients have seen the tags of the

@@ -23,6 +23,18 @@ func (a Access) TOTPLevel(own string) string {
 	return stricterTOTP(own, a.system.GetSettings().GetRequireTotp())
 }
 
+// InheritsLocalDisabled reports whether the primary site's auth.local.disabled applies, on a standby or after a failover. Otherwise
+// only a node's own setting applies, so that an operator can allow local logins on one node while the identity provider is down.
+func (a Access) InheritsLocalDisabled(standby bool) bool {
+	settings := a.system.GetSettings()
+	return settings.GetLocalDisabled() && (standby || settings.GetInherited() || awaitsFirstLeader(a.system))
+}
+
+// awaitsFirstLeader reports whether no term has been opened since a failover.
+func awaitsFirstLeader(system *metav1.System) bool {
+	return system.GetRestored().GetFailover() && system.GetLeader() == ""
+}
+
 // SecuritySettings returns the security settings of the leader's configuration, by name. It is empty before version 12.
 func (a Access) SecuritySettings() map[string]string {
 	out := map[string]string{}
@@ -42,14 +54,14 @@ func (a Access) RequiresLogin() bool {
 // inheritsSafeguards reports whether the stored settings come from the former primary site of a failover.
 func (t cluster) inheritsSafeguards() bool {
 	system := t.tx.system
-	isFirstTerm := system.GetRestored().GetFailover() && system.GetLeader() == ""
-	return system.GetVersion() >= versionOfScaling && (isFirstTerm || system.GetSettings().GetInherited())
+	return system.GetVersion() >= versionOfScaling && (awaitsFirstLeader(system) || system.GetSettings().GetInherited())
 }
 
 // inheritSafeguards makes s at least as strict as former. The inheritance ends once a leader's own settings are that strict.
 func inheritSafeguards(s, former *metav1.Settings) {
 	own := proto.CloneOf(s)
 	s.RequireTotp = stricterTOTP(s.GetRequireTotp(), former.GetRequireTotp())
+	s.LocalDisabled = s.GetLocalDisabled() || former.GetLocalDisabled()
 	s.ForbidPublic = s.GetForbidPublic() || former.GetForbidPublic()
 	if !s.GetForbidPublic() { // which includes pushes
 		s.ForbidAnonymousPush = s.GetForbidAnonymousPush() || former.GetForbidAnonymousPush()

@@ -94,7 +94,29 @@ func (t credentials) importAll(c *metav1.ImportCredentials) (*metav1.Result, err
 			return nil, err
 		}
 	}
+	if err := t.addPlaceholders(c.GetPlaceholders()); err != nil {
+		return nil, err
+	}
 	return countResult(applied, false), nil
+}
+
+// addPlaceholders creates accounts without credentials, so that the imported roles of their names go to nobody else.
+func (t credentials) addPlaceholders(notes []*metav1.NoteAccount) error {
+	if err := checkLength("placeholders", len(notes)); err != nil {
+		return err
+	}
+	for _, note := range notes {
+		subject, given := note.GetSubject(), note.GetAccount()
+		if !t.tx.access().AcceptsPlaceholder(note) {
+			continue
+		}
+		row := &metav1.Account{Source: given.GetSource(), Id: given.GetId(), Placeholder: true}
+		row.Created, row.Changed = t.tx.stamp(), t.tx.stamp()
+		t.tx.put(nameKey(nil, rangeAccount, subject), row)
+		t.tx.putEmpty(addName(externalIDKey(row), subject))
+		t.tx.event(&metav1.Event{Action: metav1.Action_ACTION_CHANGE_ACCOUNT, Subject: subject})
+	}
+	return nil
 }
 
 func (t credentials) store(plan CredentialPlan, c *metav1.CredentialChange) error {
@@ -175,7 +197,10 @@ func (t credentials) storeSecret(row, old *metav1.Credential, c *metav1.Credenti
 	secret := &metav1.Secret{Sha256: row.GetFingerprint(), Expires: row.GetExpires(), Description: "imported from Harbor"}
 	if row.GetName().GetKind() == CredentialCLISecret {
 		secret.Source = c.GetAccount().GetSource()
-		account := cmp.Or(t.tx.account(subject), c.GetAccount()) // the groups of a login are newer than the source's
+		account := t.tx.account(subject) // the groups of a login are newer than the source's
+		if account == nil || account.GetPlaceholder() {
+			account = c.GetAccount()
+		}
 		if _, err := accounts(t).noteAccount(&metav1.NoteAccount{Subject: subject, Account: account}); err != nil {
 			return err
 		}

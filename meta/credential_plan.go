@@ -220,3 +220,14 @@ func (a Access) accountObstacle(subject string, old *metav1.Credential, given *m
 	}
 	return ""
 }
+
+// AcceptsPlaceholder reports whether an import can tie a name to an ID. The ID must be unknown, and the name must never have had a
+// user, so that a repeated import undoes no deletion. It is false before version 12.
+func (a Access) AcceptsPlaceholder(note *metav1.NoteAccount) bool {
+	subject := note.GetSubject()
+	if a.Identities() != nil || CheckAccount(subject, note.GetAccount()) != nil {
+		return false
+	}
+	holder, _ := a.Holder(note.GetAccount()) // the error is kept in rows.err
+	return holder == "" && a.Account(subject) == nil && a.r.user(subject) == nil && len(a.r.namePeriods(subject)) == 0
+}

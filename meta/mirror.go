@@ -211,16 +211,6 @@ func (t mirrors) clearFailures(m *metav1.Mirror) {
 	}
 }
 
-// disableCreatedBy permanently stops the mirrors that a deleted subject created.
-func (t mirrors) disableCreatedBy(subject string) {
-	for _, name := range t.tx.namesMentioning(rangeMirror, subject) {
-		if m := t.tx.mirror(name); m.GetMaker().GetSubject() == subject {
-			m.Maker.Gone = true
-			t.save(m)
-		}
-	}
-}
-
 func (t mirrors) control(c *metav1.SteerMirror) (*metav1.Result, error) {
 	m, err := t.tx.ownMirror(t.tx.rights, c.GetName())
 	if err != nil {

@@ -1,7 +1,10 @@
 package meta
 
 import (
+	"encoding/binary"
 	"slices"
+
+	"google.golang.org/protobuf/proto"
 
 	"github.com/pontoon-registry/pontoon/meta/policy"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
@@ -11,11 +14,16 @@ import (
 // or deleted a revoked object, so separate rows record whose objects were revoked. The authority of a row is a pattern that the
 // revoking admin administered, and limits the row to the objects that this admin could have stopped.
 
-const rangeRevokedCreator byte = 0xb3 // name subject, name repositories, name authority -> Stamp
+const rangeRevokedCreator byte = 0xb3 // name subject, u64 period of the name, name repositories, name authority -> Stamp
+
+func revokedCreatorPrefix(subject string, period uint64) []byte {
+	return binary.BigEndian.AppendUint64(nameKey(nil, rangeRevokedCreator, subject), period)
+}
 
 func (t accounts) recordRevokedCreator(subject, repositories, authority string) {
 	if t.tx.system.GetVersion() >= versionOfScaling {
-		t.tx.put(addName(addName(nameKey(nil, rangeRevokedCreator, subject), repositories), authority), t.tx.stamp())
+		prefix := revokedCreatorPrefix(subject, uint64(len(t.tx.namePeriods(subject))))
+		t.tx.put(addName(addName(prefix, repositories), authority), t.tx.stamp())
 	}
 }
 
@@ -35,21 +43,24 @@ func (t accounts) revokeCreatorInScope(subject, repositories string) error {
 	return nil
 }
 
-// stopAutomationsOf permanently stops the mirrors and webhooks of a subject that is deleted or replaced.
-func (t accounts) stopAutomationsOf(subject string) {
-	webhooks(t).disableCreatedBy(subject)
-	mirrors(t).disableCreatedBy(subject)
-	t.recordRevokedCreator(subject, policy.Everything, policy.Everything)
+// stopAutomationsOf permanently stops the mirrors and webhooks of subjects that are deleted or replaced.
+func (t accounts) stopAutomationsOf(subjects ...string) {
+	subjects = slices.Sorted(slices.Values(subjects))
+	t.editCreators(subjects, func(creator *metav1.WebhookMaker) bool {
+		_, found := slices.BinarySearch(subjects, creator.GetSubject())
+		if found {
+			creator.Gone = true
+		}
+		return found
+	})
+	for _, subject := range subjects {
+		t.recordRevokedCreator(subject, policy.Everything, policy.Everything)
+	}
 }
 
-// revokedAfter reports whether r has a revocation of an object that an earlier state had at a log index.
-func (r *rows) revokedAfter(index uint64, x Automation) (revoked bool) {
-	subject := x.Creator.GetSubject()
-	later, _ := Access{r: r}.Automation(x.Kind, x.Name)
-	if later.Creator.GetGone() && later.Creator.GetSubject() == subject { // before version 12, this is the only record
-		return true
-	}
-	prefix := nameKey(nil, rangeRevokedCreator, subject)
+// revokedAfter reports whether the user of a name's period was revoked after a log index, in a scope that includes an object.
+func (r *rows) revokedAfter(index uint64, subject string, period uint64, x Automation) (revoked bool) {
+	prefix := revokedCreatorPrefix(subject, period)
 	r.scan(prefix, nil, func(k, value []byte) bool {
 		repositories, rest := cutName(k[len(prefix):])
 		authority, _ := cutName(rest)
@@ -76,21 +87,31 @@ func (r *restorer) updateCreators(newest *rows) {
 	}
 }
 
-// updateCreator follows a creator who has moved, and stops the object if the creator was revoked under any name. It reports whether
-// it has changed x.Creator.
+// updateCreator follows a creator who has moved, and stops the object if that user was revoked or deleted under any name. It reports
+// whether it has changed x.Creator.
 func (r *restorer) updateCreator(newest *rows, x Automation) bool {
-	from, to := x.Creator.GetSubject(), ""
-	revoked := newest.revokedAfter(r.from, x)
+	old := proto.CloneOf(x.Creator)
+	from, to := old.GetSubject(), ""
+	later, _ := Access{r: newest}.Automation(x.Kind, x.Name)
+	gone := later.Creator.GetGone() && later.Creator.GetSubject() == from // before version 12, this is the only record
+	gone = gone || newest.revokedAfter(r.from, from, uint64(len(r.namePeriods(from))), x)
 	for _, period := range newest.periodsOfUser(from, r.from+1) {
-		if next := period.GetNextSubject(); next != "" {
-			renamed := x
-			to, renamed.Creator = next, &metav1.WebhookMaker{Subject: next}
-			revoked = revoked || newest.revokedAfter(period.GetEnded().GetIndex(), renamed)
+		usesAccount := old.GetSource() != "" || to != "" // an htpasswd user outlasts an account of the same name
+		if period.GetNextSubject() == "" || (period.GetAccountDeleted() && usesAccount) {
+			gone = true
+			break
 		}
+		if !period.GetAccountDeleted() {
+			to = period.GetNextSubject()
+		}
+		gone = gone || newest.revokedAfter(period.GetEnded().GetIndex(), period.GetNextSubject(), period.GetNextPeriod(), x)
 	}
 	if to != "" {
 		movedUser{from: from, to: to, before: r.account(from), after: newest.account(to)}.updateCreator(x.Creator)
 	}
-	x.Creator.Gone = x.Creator.GetGone() || revoked
-	return revoked || to != ""
+	if old.GetAuthor() != "" {
+		x.Creator.Author, _ = newest.followUser(old.GetAuthor(), r.from+1)
+	}
+	x.Creator.Gone = old.GetGone() || gone
+	return !proto.Equal(old, x.Creator)
 }

@@ -10,8 +10,9 @@ import (
 )
 
 const (
-	rangeRemote     byte = 0x64 // name remote -> Remote
-	rangeRemoteUser byte = 0x65 // name remote, name user -> nothing: a proxy or a mirror that uses the remote
+	rangeRemote       byte = 0x64 // name remote -> Remote
+	rangeRemoteUser   byte = 0x65 // name remote, name user -> nothing: a proxy or a mirror that uses the remote
+	rangeRevokedLogin byte = 0x66 // name remote, name issuer -> Stamp: the revocation of a password or client key
 )
 
 // remoteFeature declares the commands, key ranges and events of remote registries.
@@ -24,6 +25,7 @@ var remoteFeature = feature{
 	ranges: []keyRange{
 		{rangeRemote, "remote", restoreKeep},
 		{rangeRemoteUser, "remote user", restoreKeep},
+		{rangeRevokedLogin, "revoked login", restoreDrop}, // a restore applies the rows of the newest state
 	},
 	actions: actionNames{
 		metav1.Action_ACTION_ADD_REMOTE:    "remote.add",
@@ -201,6 +203,7 @@ func (t remotes) put(c *metav1.PutRemote) (*metav1.Result, error) {
 		return nil, err
 	}
 	t.recordIssuers(old, row)
+	t.recordRevokedLogin(old, row)
 	row.Changed = t.tx.stamp()
 	t.tx.put(nameKey(nil, rangeRemote, name), row)
 	t.tx.event(&metav1.Event{Action: action, Repository: RemoteOwners(name), Subject: t.eventSubject(row)})

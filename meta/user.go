@@ -165,13 +165,15 @@ func (t localUsers) checkNameFree(subject string) error {
 	return nil
 }
 
-// clearName ends what a user who was removed from an htpasswd file may have left behind. Roles stay, because admins grant them in
+// clearNames ends what users who were removed from an htpasswd file may have left behind. Roles stay, because admins grant them in
 // advance.
-func (t localUsers) clearName(subject string) {
-	for _, s := range accounts(t).secretsOf(subject) {
-		accounts(t).dropSecret(s)
+func (t localUsers) clearNames(subjects ...string) {
+	for _, subject := range subjects {
+		for _, s := range accounts(t).secretsOf(subject) {
+			accounts(t).dropSecret(s)
+		}
 	}
-	accounts(t).stopAutomationsOf(subject)
+	accounts(t).stopAutomationsOf(subjects...)
 }
 
 func (t localUsers) create(c *metav1.CreateUser) (*metav1.Result, error) {
@@ -182,7 +184,7 @@ func (t localUsers) create(c *metav1.CreateUser) (*metav1.Result, error) {
 	if err := cmp.Or(t.checkNameFree(subject), accounts(t).checkEnabled(subject)); err != nil {
 		return nil, err
 	}
-	t.clearName(subject)
+	t.clearNames(subject)
 	row := &metav1.User{
 		FullName: c.GetFullName(), Email: c.GetEmail(), Created: t.tx.stamp(), Generation: t.tx.user(subject).GetGeneration(),
 	}

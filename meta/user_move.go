@@ -25,6 +25,7 @@ func (t accounts) moveUsers(c *metav1.MoveUsers) (*metav1.Result, error) {
 		return nil, err
 	}
 	var moved []movedUser
+	var newLocalNames []string
 	for _, m := range c.GetMoves() {
 		user := movedUser{from: m.GetSubject(), to: m.GetNewSubject(), before: t.tx.account(m.GetSubject())}
 		if err := t.checkMove(m); err != nil {
@@ -35,7 +36,11 @@ func (t accounts) moveUsers(c *metav1.MoveUsers) (*metav1.Result, error) {
 		}
 		user.after = t.tx.account(user.to)
 		moved = append(moved, user)
+		if m.GetLocal() && user.from != user.to {
+			newLocalNames = append(newLocalNames, user.to)
+		}
 	}
+	localUsers(t).clearNames(newLocalNames...)
 	t.moveReferences(moved...)
 	return nil, nil
 }
@@ -104,7 +109,7 @@ func (t accounts) moveLogin(m *metav1.UserMove) error {
 	if given == nil {
 		return nil
 	}
-	row := &metav1.Account{Source: given.GetSource(), Id: given.GetId(), Groups: given.GetGroups()}
+	row := &metav1.Account{Source: given.GetSource(), Id: given.GetId(), Groups: given.GetGroups(), Placeholder: given.GetPlaceholder()}
 	row.Created, row.Changed = t.tx.stamp(), t.tx.stamp()
 	t.tx.put(nameKey(nil, rangeAccount, to), row)
 	return t.claimID(to, given)
@@ -113,9 +118,6 @@ func (t accounts) moveLogin(m *metav1.UserMove) error {
 // createMoved creates the local user of a move. row is the local user of the former name, or nil.
 func (t localUsers) createMoved(m *metav1.UserMove, row *metav1.User) error {
 	to := m.GetNewSubject()
-	if to != m.GetSubject() {
-		t.clearName(to)
-	}
 	row = cmp.Or(row, &metav1.User{Created: t.tx.stamp()})
 	password, totp := m.GetPassword(), m.GetTotp()
 	if !bytes.Equal(row.GetPassword().GetSealed(), password.GetOld()) || !bytes.Equal(row.GetTotp().GetSealed(), totp.GetOld()) {

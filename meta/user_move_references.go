@@ -1,6 +1,7 @@
 package meta
 
 import (
+	"maps"
 	"slices"
 
 	"google.golang.org/protobuf/proto"
@@ -22,13 +23,13 @@ func (t accounts) moveReferences(moves ...movedUser) {
 	names := map[string]string{}
 	for _, m := range moves {
 		t.endPeriod(m.from, &metav1.NamePeriod{NextSubject: m.to, HadRoles: t.tx.rules.Names(m.from)})
-		t.moveAutomations(m)
 		if m.from != m.to {
 			names[m.from] = m.to
 			t.movePersonalProject(m)
 		}
 		t.tx.event(&metav1.Event{Action: metav1.Action_ACTION_MOVE_USER, Subject: m.from + " to " + m.to})
 	}
+	t.moveAutomations(moves)
 	for _, s := range t.tx.access().robotSecrets() {
 		if to := names[s.GetSuccessor()]; to != "" {
 			s.Successor = to
@@ -44,27 +45,51 @@ func (t accounts) moveReferences(moves ...movedUser) {
 	}
 }
 
-func (t accounts) moveAutomations(m movedUser) {
-	for _, name := range t.tx.namesMentioning(rangeWebhook, m.from) {
-		if w := t.tx.webhook(name); w.GetMaker() != nil {
-			m.updateCreator(w.GetMaker())
+func (t accounts) moveAutomations(moves []movedUser) {
+	bySubject := map[string]movedUser{}
+	for _, m := range moves {
+		bySubject[m.from] = m
+	}
+	t.editCreators(slices.Sorted(maps.Keys(bySubject)), func(creator *metav1.WebhookMaker) bool {
+		author, movesAuthor := bySubject[creator.GetAuthor()]
+		if movesAuthor {
+			creator.Author = author.to
+		}
+		user, movesUser := bySubject[creator.GetSubject()]
+		if movesUser {
+			user.updateCreator(creator)
+		}
+		return movesAuthor || movesUser
+	})
+}
+
+// editCreators calls edit for at least the creators of webhooks and mirrors that mention one of the subjects, and saves an object if
+// edit returns true. It scans the objects once for any number of subjects.
+func (t accounts) editCreators(subjects []string, edit func(*metav1.WebhookMaker) bool) {
+	if len(subjects) == 0 {
+		return
+	}
+	var text string // empty selects all objects
+	if len(subjects) == 1 {
+		text = subjects[0]
+	}
+	for _, name := range t.tx.namesMentioning(rangeWebhook, text) {
+		w := t.tx.webhook(name)
+		if edit(w.GetMaker()) {
 			webhooks(t).save(w)
 		}
 	}
-	for _, name := range t.tx.namesMentioning(rangeMirror, m.from) {
-		if mirror := t.tx.mirror(name); mirror.GetMaker() != nil {
-			m.updateCreator(mirror.GetMaker())
-			mirrors(t).save(mirror)
+	for _, name := range t.tx.namesMentioning(rangeMirror, text) {
+		m := t.tx.mirror(name)
+		if edit(m.GetMaker()) {
+			mirrors(t).save(m)
 		}
 	}
 }
 
 // updateCreator changes the creator of a mirror or webhook, unless that is an earlier account of the name.
 func (m movedUser) updateCreator(creator *metav1.WebhookMaker) {
-	if creator.GetAuthor() == m.from {
-		creator.Author = m.to
-	}
-	if creator.GetSubject() == m.from && creator.GetAccount() == m.before.GetCreated().GetIndex() {
+	if creator.GetAccount() == m.before.GetCreated().GetIndex() {
 		creator.Subject, creator.Source, creator.Account = m.to, m.after.GetSource(), m.after.GetCreated().GetIndex()
 	}
 }

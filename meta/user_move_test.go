@@ -1,6 +1,9 @@
 package meta
 
-import "testing"
+import (
+	"fmt"
+	"testing"
+)
 
 // newLocalStory has the local user lea, who runs a mirror and a webhook.
 func newLocalStory(t *testing.T) *storyRunner {
@@ -54,4 +57,33 @@ func TestMoveTakesOverNoOtherUser(t *testing.T) {
 	}
 	s.reject("denied", `move_users as=user:boss {moves {subject: "user:boss" new_subject: "user:boss" account {source: "corp"}}}`)
 	s.wantCreator("user:lea")
+}
+
+func TestBulkMoveDoesNotScanTheObjectsForEachUser(t *testing.T) {
+	const users, webhooks = 30, 10
+	s := newLocalStory(t)
+	moves := `moves {subject: "user:lea" new_subject: "user:ann" merge: true}`
+	for i := range users {
+		s.accept(`create_user {subject: "user:u%d" password {scheme: "s" sealed: "p"}}`, i)
+		moves += fmt.Sprintf(` moves {subject: "user:u%d" new_subject: "user:v%[1]d" local: true password {old: "p" sealed: "q"}}`, i)
+	}
+	command := s.command("move_users {" + moves + "}")
+	rowsRead := func() (n int) {
+		tx, _, _ := s.view().try(nil)
+		tx.src, tx.env = countedSource{rowSource: tx.src, rows: &n}, command.GetEnvelope()
+		if _, err := tx.execute(command); err != nil {
+			t.Fatal(err)
+		}
+		if creator := tx.webhook("a/w").GetMaker(); creator.GetSubject() != "user:ann" || creator.GetGone() {
+			t.Errorf("got the creator %v, want user:ann", creator)
+		}
+		return n
+	}
+	before := rowsRead()
+	for i := range webhooks {
+		s.as("ann", fmt.Sprintf(`create_webhook {webhook {name: "a/w%d" repositories: "a/**"}}`, i))
+	}
+	if each := (rowsRead() - before) / webhooks; each > 4 {
+		t.Errorf("each webhook was read %d times for %d users", each, users)
+	}
 }

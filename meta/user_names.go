@@ -15,6 +15,10 @@ import (
 
 const rangeNamePeriod byte = 0x3d // name subject, u64 number -> NamePeriod
 
+// AwaitLoginDays is how long a confirmed or moved OIDC account accepts any login with its name. The limit keeps the roles of a user
+// who has left from a later holder of the name.
+const AwaitLoginDays = 7
+
 // identityFeature declares the commands, key range and events that keep users apart from their names.
 var identityFeature = feature{
 	commands: []commandSpec{
@@ -180,6 +184,35 @@ func (a Access) checkFormerName(subject string, account *metav1.Account) error {
 	}
 	return unauthenticated("the name %s is reserved, because another user had it before a rename: "+
 		"ask an admin to remove it from the files that grant roles, and to free it with `pontoon user delete NAME --remove-roles`", subject)
+}
+
+// LoginOverdue reports whether an account, which may be nil, has awaited its user's login for too long at a wall time.
+func LoginOverdue(account *metav1.Account, at int64) bool {
+	return account != nil && account.GetId() == "" && at-account.GetChanged().GetWallTime() > AwaitLoginDays*24*hour
+}
+
+// checkAssignedName protects the roles and the account that an admin has assigned to a name before its user's login. old may be nil.
+// A known OIDC user cannot get them by a rename, because users may be able to choose their names, and would keep the roles afterwards.
+func (t accounts) checkAssignedName(subject string, old, next *metav1.Account) error {
+	if !t.tracksNames() || next.GetSource() == policy.SourceLDAP {
+		return nil
+	}
+	if LoginOverdue(old, t.tx.wall) {
+		return unauthenticated("the name %s is reserved for a user who did not log in within %d days of a confirmation or move: "+
+			"ask an admin to run `pontoon user confirm NAME` if you are that person, "+
+			"or `pontoon user delete NAME --remove-roles` if you are not", subject, AwaitLoginDays)
+	}
+	access := t.tx.access()
+	former, _ := access.Holder(next) // the error is kept in rows.err
+	if former == "" || former == subject || access.RenamedTo(subject) == former {
+		return nil
+	}
+	if old != nil || t.tx.rules.Names(subject) {
+		return unauthenticated("you are known as %s, and your new name %s already has roles or a user: "+
+			"ask an admin to run `pontoon user move NAME NEW-NAME --merge` if those are meant for you, "+
+			"or `pontoon user delete NEW-NAME --remove-roles` if they are not", former, subject)
+	}
+	return nil
 }
 
 func (t accounts) confirmAccounts(c *metav1.ConfirmAccounts) (*metav1.Result, error) {

@@ -157,3 +157,76 @@ func TestRestoredObjectsFollowAUserWhoWasRenamedLater(t *testing.T) {
 		t.Errorf("got %v (%v), want objects that stay revoked", all, err)
 	}
 }
+
+func oidcLogin(name, id string) string {
+	return fmt.Sprintf(`note_account {subject: "user:%s" account {source: "corp" id: %q}}`, name, id)
+}
+
+func TestOIDCRenameTakesNothingThatWasAssignedToTheName(t *testing.T) {
+	s := newDirectoryStory(t)
+	s.accept("%s\n%s\n%s", oidcLogin("eve", "1"), oidcLogin("awaited", "2"),
+		`confirm_accounts {accounts {subject: "user:awaited" account {source: "corp"}}}
+		set_project_member {project: "a" subject: "user:eve" role: "viewer"}
+		set_project_member {project: "a" subject: "user:boss" role: "admin"}`)
+	s.reject("unauthenticated", oidcLogin("boss", "1"))
+	s.reject("unauthenticated", oidcLogin("awaited", "1"))
+
+	// An outdated file does not keep a user from returning to the former name.
+	s.accept("%s\n%s\n%s", oidcLogin("eva", "1"), `set_project_member {project: "a" subject: "user:eve" role: "viewer"}`, oidcLogin("eve", "1"))
+	s.accept(`move_users {moves {subject: "user:eve" new_subject: "user:boss" account {source: "corp" id: "1"}}}`)
+	s.accept("%s", oidcLogin("boss", "1"))
+}
+
+func TestAccountAwaitsItsLoginForALimitedTime(t *testing.T) {
+	const confirm = `confirm_accounts {accounts {subject: "user:%s" account {source: "corp"}}}`
+	const limit = AwaitLoginDays * 24 * hour
+	s := newDirectoryStory(t)
+	s.accept("%s\n"+confirm, oidcLogin("eve", "1"), "eve")
+	s.accept(`move_users {moves {subject: "user:ann" new_subject: "user:ann" account {source: "corp"}}}`)
+	s.clock += limit + hour
+	for _, name := range []string{"eve", "ann"} {
+		s.reject("unauthenticated", oidcLogin(name, name))
+		s.accept(confirm, name)
+	}
+	s.clock += limit - hour
+	s.accept("%s\n%s", oidcLogin("eve", "eve"), oidcLogin("ann", "ann"))
+}
+
+func TestRestoreGivesTheNextUserOfANameNoObjects(t *testing.T) {
+	for name, end := range map[string]string{
+		"deleted":  `forget_account {subject: "user:ann"}`,
+		"replaced": `remove_webhook {name: "a/w"}`,
+		"expired":  `remove_webhook {name: "a/w"}` + "\n" + `forget_account {subject: "user:ann" seen: 3}`,
+		"renamed":  ldapLogin("anna", "1") + "\n" + `forget_account {subject: "user:anna"}`,
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := newDirectoryStory(t)
+			s.as("ann", createHook)
+			backup := s.backup()
+			s.accept("%s\n%s\n%s", end, ldapLogin("ann", "2"), ldapLogin("anna", "2"))
+			access := s.restoredFrom(backup, s.backup()).view().Access()
+			x, found := access.Automation(metav1.ObjectKind_OBJECT_KIND_WEBHOOK, "a/w")
+			if !found || access.CheckCreator(x) == nil {
+				t.Errorf("got the creator %v, want a stopped webhook", x.Creator)
+			}
+		})
+	}
+}
+
+func TestRestoreAppliesRevocationsToThePersonAndNotTheName(t *testing.T) {
+	const revoke = `hand_over {revoked_subject: "user:ann" revoked_repositories: "**"}`
+	for _, revoked := range []bool{false, true} {
+		s := newDirectoryStory(t)
+		s.as("ann", createHook)
+		backup := s.backup()
+		if revoked {
+			s.accept(revoke)
+		}
+		s.accept("%s\n%s\n%s\n%s", ldapLogin("anna", "1"), `remove_roles {subject: "user:ann"}`, ldapLogin("ann", "2"), revoke)
+		access := s.restoredFrom(backup, s.backup()).view().Access()
+		x, _ := access.Automation(metav1.ObjectKind_OBJECT_KIND_WEBHOOK, "a/w")
+		if err := access.CheckCreator(x); (err != nil) != revoked || x.Creator.GetSubject() != "user:anna" {
+			t.Errorf("revoked before the rename: %t: got the creator %v (%v)", revoked, x.Creator, err)
+		}
+	}
+}

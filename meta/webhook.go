@@ -195,16 +195,6 @@ func (t webhooks) drop(w *metav1.Webhook) {
 	t.emitEvent(metav1.Action_ACTION_REMOVE_WEBHOOK, w)
 }
 
-// disableCreatedBy permanently stops the webhooks that a deleted subject created.
-func (t webhooks) disableCreatedBy(subject string) {
-	for _, name := range t.tx.namesMentioning(rangeWebhook, subject) {
-		if w := t.tx.webhook(name); w.GetMaker().GetSubject() == subject {
-			w.Maker.Gone = true
-			t.save(w)
-		}
-	}
-}
-
 func (t webhooks) resend(c *metav1.ResendNotices) (*metav1.Result, error) {
 	w, err := t.tx.ownWebhook(t.tx.rights, c.GetName())
 	if err := cmp.Or(err, checkLength("ids", len(c.GetIds()))); err != nil {

@@ -32,7 +32,7 @@ func (a accounts) unknownUserWarnings(subject string) []string {
 		return nil
 	}
 	warning := subject + " " + a.unknownUserText() + ": " + cmp.Or(a.caseHint(subject), "is the name right?")
-	if latest, deleted := a.state.FormerUser(subject); latest != "" && !deleted {
+	if latest, deleted := a.state.FormerUser(subject); latest != "" && latest != subject && !deleted {
 		warning = subject + " has no user, because the last one is now " + latest
 	}
 	return []string{warning}

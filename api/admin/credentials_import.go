@@ -44,18 +44,26 @@ func (s credentialService) ImportCredentials(
 		return nil, err
 	}
 	job := credentialImport{s.users, req, &adminv1.ImportCredentialsResponse{}}
-	changes, err := job.convert(ctx)
+	changes, placeholders, err := job.convert(ctx)
 	if err != nil {
 		return nil, err
 	}
 	err = job.view(ctx, func(v callerView) (err error) {
+		placeholders = filter(placeholders, v.Access().AcceptsPlaceholder)
 		changes, err = job.plan(ctx, v, changes)
 		return err
 	})
 	if err != nil || req.GetDryRun() {
 		return job.out, err
 	}
-	return job.out, job.commit(ctx, changes)
+	if err := job.commit(ctx, changes); err != nil {
+		return nil, err
+	}
+	return job.out, proposeInBatches(ctx, job.ledger, placeholders, addingPlaceholders)
+}
+
+func addingPlaceholders(notes ...*metav1.NoteAccount) *metav1.Command {
+	return &metav1.Command{Kind: &metav1.Command_ImportCredentials{ImportCredentials: &metav1.ImportCredentials{Placeholders: notes}}}
 }
 
 func checkImportOptions(req *adminv1.ImportCredentialsRequest) error {
@@ -92,8 +100,8 @@ func checkCredentialNames(all []*adminv1.HarborCredential) error {
 }
 
 // convert returns the changes that the request asks for. It removes an imported credential that has become unusable, because its
-// secret may have changed.
-func (j credentialImport) convert(ctx context.Context) (changes []*metav1.CredentialChange, err error) {
+// secret may have changed. oidcUsers also has the users whose secrets are skipped.
+func (j credentialImport) convert(ctx context.Context) (changes []*metav1.CredentialChange, oidcUsers []*metav1.NoteAccount, err error) {
 	missing := map[string]*metav1.Credential{}
 	err = j.view(ctx, func(v callerView) error {
 		return v.Access().EachCredential(func(c *metav1.Credential) {
@@ -103,7 +111,7 @@ func (j credentialImport) convert(ctx context.Context) (changes []*metav1.Creden
 		})
 	})
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	var unchecked []string
 	for _, from := range j.req.GetCredentials() {
@@ -116,6 +124,10 @@ func (j credentialImport) convert(ctx context.Context) (changes []*metav1.Creden
 			continue
 		}
 		change, err := j.local.ConvertCredential(ctx, j.req, from, old)
+		if account := change.GetAccount(); account != nil && old == nil {
+			id := &metav1.Account{Source: account.GetSource(), Id: account.GetId()}
+			oidcUsers = append(oidcUsers, &metav1.NoteAccount{Subject: change.GetCredential().GetSubject(), Account: id})
+		}
 		switch err := cmp.Or(ctx.Err(), err); {
 		case err == nil:
 			delete(missing, label)
@@ -124,7 +136,7 @@ func (j credentialImport) convert(ctx context.Context) (changes []*metav1.Creden
 			j.report(from.GetKind(), from.GetName(),
 				meta.CredentialPlan{Subject: from.GetSubject(), Outcome: meta.CredentialSkipped, Detail: err.Error()})
 		default:
-			return nil, err
+			return nil, nil, err
 		}
 	}
 	j.warn("the CLI secrets of these users were skipped, or need Harbor's key file. "+
@@ -135,7 +147,7 @@ func (j credentialImport) convert(ctx context.Context) (changes []*metav1.Creden
 			removals = append(removals, &metav1.CredentialChange{Remove: true, Credential: &metav1.Credential{Name: old.GetName()}})
 		}
 	}
-	return append(removals, changes...), nil
+	return append(removals, changes...), oidcUsers, nil
 }
 
 func (j credentialImport) report(kind, name string, p meta.CredentialPlan) {

@@ -162,7 +162,7 @@ func (o *offboarding) plan() ([]*metav1.Command, error) {
 
 func (o *offboarding) warn(warnings ...string) { o.out.Warnings = append(o.out.Warnings, warnings...) }
 
-// revoke returns the commands that revoke the secrets, links and mappings among the objects, if the request asks for that.
+// revoke returns the commands that revoke the credentials among the objects, if the request asks for that.
 func (o *offboarding) revoke(objects []dependent) (commands []*metav1.Command) {
 	if !o.req.GetRevoke() {
 		return nil
@@ -178,6 +178,13 @@ func (o *offboarding) revoke(objects []dependent) (commands []*metav1.Command) {
 			d.State = dependentRevoked
 			link := &metav1.RevokeSecret{Subject: policy.KindUser + d.GetName(), Link: true}
 			commands = append(commands, &metav1.Command{Kind: &metav1.Command_RevokeSecret{RevokeSecret: link}})
+		case dependentRemote:
+			if d.revokedRemote == nil || o.req.GetHandOver() != "" { // replication rules that are handed over must keep running
+				continue
+			}
+			d.State = dependentRevoked
+			put := &metav1.PutRemote{Remote: d.revokedRemote, Revision: d.revokedRemote.GetChanged().GetIndex()}
+			commands = append(commands, &metav1.Command{Kind: &metav1.Command_PutRemote{PutRemote: put}})
 		case dependentTrust:
 			d.State, changesPolicy = dependentRevoked, true
 			robot, _ := findByName(next.GetRobots(), d.GetName())

@@ -33,6 +33,8 @@ type dependent struct {
 	// automation is set for a mirror or webhook, and trust for a mapping.
 	automation *metav1.AutomationName
 	trust      *metav1.Trust
+	// revokedRemote is a remote without the secrets that the subject stored.
+	revokedRemote *metav1.Remote
 }
 
 // departure finds the objects that depend on a subject, as far as the caller may see them.
@@ -114,7 +116,7 @@ func (d departure) robotCredentials() (out []dependent, err error) {
 	return out, err
 }
 
-// remoteCredentials returns the remotes with a login that the subject supplied. Only the other registry can revoke such a login.
+// remoteCredentials returns the remotes with a login that the subject supplied.
 func (d departure) remoteCredentials() (out []dependent, err error) {
 	all, err := d.Remotes()
 	for _, r := range all {
@@ -122,7 +124,8 @@ func (d departure) remoteCredentials() (out []dependent, err error) {
 		inScope := d.project == "" || policy.InProject(d.project, name)
 		if author != "" && inScope && d.rights.Allows(policy.Review, meta.RemoteOwners(name)) {
 			shown := &adminv1.Dependent{Kind: dependentRemote, Name: name, Detail: r.GetUrl(), Owner: author, State: dependentActive}
-			out = append(out, dependent{Dependent: shown})
+			revoked := meta.RevokeRemoteLogin(r, func(issuer *metav1.Stamp) bool { return d.leavingActor(issuer) != "" })
+			out = append(out, dependent{Dependent: shown, admins: []string{meta.RemoteOwners(name)}, revokedRemote: revoked})
 		}
 	}
 	return out, err
@@ -278,6 +281,7 @@ func dependentWarnings(subject string, all []dependent) (out []string) {
 	report(dependentMirror, "replication rules that keep running, and whose remote "+subject+" may have chosen", dependentActive)
 	report(dependentWebhook, "webhooks that keep running, and whose receiver "+subject+" may have chosen", dependentActive)
 	report(dependentRemote, "remotes whose login "+subject+" may know (change it in the other registry)", dependentActive)
+	report(dependentRemote, "remotes that stop until they get a new login (also end the old one in the other registry)", dependentRevoked)
 	report(dependentLink, "users with a valid password link that "+subject+" has seen (`pontoon user reset NAME` replaces it)",
 		dependentActive)
 	report(dependentUser, "users that "+subject+" created or reset (check that the right person has each account)", dependentActive)

@@ -100,7 +100,7 @@ var credentialKinds = map[string]credentialKind{
 		},
 	},
 	"password of a remote": {
-		fields: []string{"Remote.sealed"}, listed: "'kind':'remote','name':'pay/r'", warning: "(change it in the other registry): pay/r",
+		fields: []string{"Remote.sealed"}, listed: "'kind':'remote','name':'pay/r'",
 		issue: func(f *accessFixture) {
 			f.mustCommand("root", putRemote+`user: "u" sealed: "x"}}`)
 			f.editRemote("lead", "pay/r")
@@ -108,7 +108,7 @@ var credentialKinds = map[string]credentialKind{
 	},
 	"client key of a remote": {
 		fields: []string{"RemoteCertificate.sealed_key"},
-		listed: "'kind':'remote','name':'pay/r'", warning: "(change it in the other registry): pay/r",
+		listed: "'kind':'remote','name':'pay/r'",
 		issue: func(f *accessFixture) {
 			f.mustCommand("root", putRemote+`client_certificate {sealed_key: "x"}}}`)
 			f.editRemote("lead", "pay/r")
@@ -222,6 +222,22 @@ func TestRestoreStopsOnlyWhatWasRevokedAfterTheRestoredPoint(t *testing.T) {
 	f.restore(before, f.export())
 	f.wantOwned("root", "web/dr active root")
 	f.wantOwned("dev", "web/m stopped dev", "private/w active dev", "web/later active dev", "web/w stopped dev", "private/ci active dev")
+}
+
+func TestRevokedLoginOfARemoteStaysRevokedUntilItIsReplaced(t *testing.T) {
+	const listed = "'kind':'remote'"
+	f := newAccessFixture(t)
+	f.mustCommand("lead", putRemote+`user: "u" sealed: "x"}}`)
+	before := f.export()
+	f.want("root", "Offboard", "{'subject':'user:lead','revoke':true,'handOver':'root'}", "(change it in the other registry): pay/r")
+	f.want("root", "Offboard", "{'subject':'user:lead','revoke':true}", "end the old one in the other registry): pay/r")
+	f.mustCommand("root", `remove_remote {name: "pay/r"}`)
+	f.mustCommand("lead", putRemote+`user: "u" sealed: "y"}}`)
+	after := f.export()
+	f.restore(before, after)
+	f.want("socket", "DescribeUser", "{'name':'lead'}", "!"+listed)
+	f.restore(after, after)
+	f.want("socket", "DescribeUser", "{'name':'lead'}", listed)
 }
 
 func TestRestoreGivesANewUserNoObjectsOfTheFormerOne(t *testing.T) {

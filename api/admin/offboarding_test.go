@@ -125,7 +125,7 @@ func TestOffboardingRevokesTrustMappings(t *testing.T) {
 	f.want("lead", "ApplyPolicy",
 		"{'sections':['robots'],'policy':{'robots':[{'name':'ci','trust':[{'issuer':'ci','claims':[{'name':'owner_id','values':['7']}]}]}]}}")
 	f.mustCommand("lead", `put_remote {remote {name: "pay/r" url: "https://r.test" user: "lead" sealed: "x"}}`)
-	f.wantDependents(f.want("lead", "Offboard", "{'subject':'user:lead','revoke':true}"), "ci revoked lead", "pay/r active lead")
+	f.wantDependents(f.want("lead", "Offboard", "{'subject':'user:lead','revoke':true}"), "ci revoked lead", "pay/r revoked lead")
 	f.want("root", "ListRobots", "", "'name':'hidden'", "!issuers", "!retired")
 }
 

@@ -144,14 +144,14 @@ func (s identityService) planConfirmation(ctx context.Context, c *confirmation) 
 		return nil
 	}
 	account := &metav1.Account{Source: c.old.GetSource(), Groups: c.old.GetGroups()}
-	detail := "the next login with this name is accepted as the same user"
+	detail := fmt.Sprintf("the next login with this name within %d days is accepted as the same user", meta.AwaitLoginDays)
 	if account.GetSource() == policy.SourceLDAP {
 		if account, err = s.identities.DirectoryAccount(ctx, c.GetName()); err != nil {
 			return err
 		}
 		detail = "the directory's present entry is accepted as the same user"
 	}
-	if account.GetId() == c.old.GetId() && !c.old.GetExpired() {
+	if account.GetId() != "" && account.GetId() == c.old.GetId() && !c.old.GetExpired() {
 		c.Outcome = outcomeUnchanged
 		return nil
 	}

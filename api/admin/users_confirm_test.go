@@ -88,7 +88,8 @@ func TestConfirmedOIDCUserGetsTheIDOfTheNextLogin(t *testing.T) {
 	f, _ := newIdentityFixture(t)
 	f.mustLogIn("ann", "corp", "1")
 	f.want("root", "ConfirmUsers", "{'names':['ann']}", "changed")
-	f.want("root", "ListUsers", "{'name':'ann'}", "'awaitsLogin':true")
+	f.want("root", "ListUsers", "{'name':'ann'}", "'awaitsLogin':true", "!loginOverdue")
+	f.want("root", "ConfirmUsers", "{'names':['ann']}", "'outcome':'changed'", "within 7 days")
 	if f.logIn("ann", "ldap", "2") == nil {
 		t.Error("another source has taken the name")
 	}

@@ -87,8 +87,9 @@ func (a accounts) describeUser(subject string, groups []string) *adminv1.User {
 		LastUsed:   timestampOf(max(a.secretsOf(subject).lastUsed, account.GetLastUsed(), local.GetLastUsed())),
 		Local:      describeLocalUser(a.state, a.local, subject),
 
-		RenamedTo:   strings.TrimPrefix(a.state.RenamedTo(subject), policy.KindUser),
-		AwaitsLogin: account != nil && account.GetId() == "",
+		RenamedTo:    strings.TrimPrefix(a.state.RenamedTo(subject), policy.KindUser),
+		AwaitsLogin:  account != nil && account.GetId() == "",
+		LoginOverdue: meta.LoginOverdue(account, time.Now().UnixNano()),
 	}
 }
 

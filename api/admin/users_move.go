@@ -3,6 +3,7 @@ package admin
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"slices"
 	"strings"
 
@@ -177,7 +178,7 @@ func (s identityService) prepareLogin(ctx context.Context, p *plannedMove) (note
 	case p.to == p.from:
 		m.Account = p.account
 	default:
-		note = ", for the next person who logs in there with the name"
+		note = fmt.Sprintf(", for the next person who logs in there with the name within %d days", meta.AwaitLoginDays)
 		m.Account = &metav1.Account{Source: p.to}
 	}
 	return note, err

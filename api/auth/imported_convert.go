@@ -20,6 +20,7 @@ import (
 
 // ConvertCredential converts one credential of a request, whose defaults must be filled in, and encrypts its hash. old is the
 // row of an earlier import, or nil. KIND_INVALID means that this credential cannot be imported. No error contains a secret or hash.
+// With that error, the change still has the subject and the account of an OIDC user whose name is usable.
 func (a *Authenticator) ConvertCredential(
 	ctx context.Context, req *adminv1.ImportCredentialsRequest, from *adminv1.HarborCredential, old *metav1.Credential,
 ) (_ *metav1.CredentialChange, err error) {
@@ -136,18 +137,23 @@ func (a *Authenticator) sealSecret(row, old *metav1.Credential, hash passwords.H
 
 func (a *Authenticator) convertCLISecret(
 	ctx context.Context, c *metav1.CredentialChange, from *adminv1.HarborCredential, old *metav1.Credential,
-) (err error) {
+) error {
 	row, secret := c.GetCredential(), from.GetSecret()
+	account, err := a.accountOfSubiss(from)
+	if err == nil && old == nil {
+		err = a.resolveAccount(row, account)
+	}
+	if err == nil {
+		c.Account = account
+	}
 	if secret == "" || len(secret) > maxPassword {
 		return badRequest("expected the decrypted secret: import again with Harbor's key file")
 	}
-	if c.Account, err = a.accountOfSubiss(from); err != nil {
-		return err
+	if err == nil && old == nil {
+		err = a.checkNotInDirectory(ctx, row.GetLogin())
 	}
-	if old == nil {
-		if err := cmp.Or(a.resolveAccount(c), a.checkNotInDirectory(ctx, row.GetLogin())); err != nil {
-			return err
-		}
+	if err != nil {
+		return err
 	}
 	hash := a.importedHash(old)
 	if old.GetSourceId() == from.GetId() && hash.Matches(secret) {
@@ -176,15 +182,15 @@ func (a *Authenticator) accountOfSubiss(from *adminv1.HarborCredential) (*metav1
 }
 
 // resolveAccount replaces the subject of a user who has already logged in under another name.
-func (a *Authenticator) resolveAccount(c *metav1.CredentialChange) error {
+func (a *Authenticator) resolveAccount(row *metav1.Credential, account *metav1.Account) error {
 	return a.viewLocal(func(v *meta.View) error {
-		holder, err := v.Access().Holder(c.GetAccount())
+		holder, err := v.Access().Holder(account)
 		if err != nil {
 			return err
 		}
-		subject := cmp.Or(holder, c.GetCredential().GetSubject())
-		c.Credential.Subject = subject
-		err = cmp.Or(a.checkSource(v.Access(), strings.TrimPrefix(subject, policy.KindUser), c.GetAccount().GetSource()),
+		subject := cmp.Or(holder, row.GetSubject())
+		row.Subject = subject
+		err = cmp.Or(a.checkSource(v.Access(), strings.TrimPrefix(subject, policy.KindUser), account.GetSource()),
 			checkNotPreDisabled(v.Access(), subject))
 		if meta.KindOf(err) == metav1.Kind_KIND_UNAUTHENTICATED {
 			return badRequest("%s is disabled, or belongs to another user of this registry", subject)

@@ -161,7 +161,7 @@ func (a *Authenticator) checkLocalUser(access meta.Access, l *login) error {
 	switch enrolled := l.user.GetTotp() != nil; {
 	case l.user == nil:
 		return unauthenticated("%s was deleted", l.Subject)
-	case a.cfg.LocalDisabled:
+	case a.cfg.LocalDisabled, access.InheritsLocalDisabled(a.cfg.Standby):
 		return errLocalDisabled
 	case l.firstFactorOnly:
 	case enrolled && presentsPassword:
@@ -215,12 +215,19 @@ func (a *Authenticator) prove(r *http.Request, p Proof, precondition func(*login
 	return l, a.checkSecondFactor(r.Context(), l, p.Code)
 }
 
+// localDisabled reports whether this node's configuration or its primary site has turned local logins off.
+func (a *Authenticator) localDisabled() bool {
+	inherited := false
+	a.readLocal(func(access meta.Access) { inherited = access.InheritsLocalDisabled(a.cfg.Standby) })
+	return a.cfg.LocalDisabled || inherited
+}
+
 // checkSelfService returns an error if no local user could set or change credentials with this request.
 func (a *Authenticator) checkSelfService(r *http.Request) error {
 	switch {
 	case !a.supportsLocal():
 		return errNoLocalUsers
-	case a.cfg.LocalDisabled:
+	case a.localDisabled():
 		return errLocalDisabled
 	case a.cfg.Standby:
 		return meta.Refuse(metav1.Kind_KIND_UNSUPPORTED, metav1.Noun_NOUN_FREEZE,

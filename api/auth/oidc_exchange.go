@@ -46,7 +46,7 @@ const maxExpiry = 1 << 33
 func (a *Authenticator) serveLogin(r *http.Request) (any, error) {
 	switch r.Method {
 	case http.MethodGet:
-		return Providers{append([]Provider{}, a.providers()...), len(a.localSchemes()) > 0 && !a.cfg.LocalDisabled}, nil
+		return Providers{append([]Provider{}, a.providers()...), len(a.localSchemes()) > 0 && !a.localDisabled()}, nil
 	case http.MethodDelete:
 		return struct{}{}, a.revokeExchangedSecret(r)
 	case http.MethodPost:

@@ -219,7 +219,7 @@ func (r *Remotes) noticeOf(row *metav1.Remote) *adminv1.Notice {
 	return nil
 }
 
-// lockedProblem describes a password or client key that this node cannot decrypt, or returns "".
+// lockedProblem describes a password or client key that was revoked or that this node cannot decrypt, or returns "".
 func (r *Remotes) lockedProblem(row *metav1.Remote) string {
 	_, passwordErr := r.password(row)
 	_, keyErr := r.clientKey(row)
@@ -287,7 +287,12 @@ func (r *Remotes) Figures() Figures {
 	f := Figures{Logins: r.accounts.logins.Load(), Refused: r.accounts.refused.Load()}
 	// Health checks report errors.
 	_ = r.view(context.Background(), meta.Read{Local: true}, func(v *meta.View) error {
-		f.Locked = len(problems(v, r.lockedProblem))
+		f.Locked = len(problems(v, func(row *metav1.Remote) string {
+			if meta.RemotePasswordRevoked(row) || meta.RemoteKeyRevoked(row) {
+				return ""
+			}
+			return r.lockedProblem(row)
+		}))
 		return nil
 	})
 	return f

@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/pontoon-registry/pontoon/blobs/pemfile"
+	"github.com/pontoon-registry/pontoon/meta"
 	"github.com/pontoon-registry/pontoon/meta/field"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
@@ -128,6 +129,9 @@ func encodeCertificates(all ...*x509.Certificate) (text []byte) {
 func (r *Remotes) clientKey(row *metav1.Remote) ([]byte, error) {
 	if row.GetClientCertificate() == nil {
 		return nil, nil
+	}
+	if meta.RemoteKeyRevoked(row) {
+		return nil, fmt.Errorf("the client key of remote %s was revoked with the user who stored it: upload a new one", row.GetName())
 	}
 	key, _, err := r.cfg.Keys.Unseal(keyPurpose(row), row.GetClientCertificate().GetSealedKey())
 	if err != nil {

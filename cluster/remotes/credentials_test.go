@@ -300,3 +300,23 @@ func TestIssuersAreRecordedUntilTheSecretChanges(t *testing.T) {
 		}
 	})
 }
+
+func TestRemoteWithARevokedSecretDoesNotConnect(t *testing.T) {
+	withHarness(t, remotetest.Options{}, func(w *harness) {
+		for _, settings := range []string{certificateSettings(issue(trusttest.New(w.t, "clients", nil))), `user: "u" password: "one"`} {
+			w.must(w.set("hub", settings))
+			row := meta.RevokeRemoteLogin(w.row("hub"), func(*metav1.Stamp) bool { return true })
+			put := &metav1.PutRemote{Remote: row, Revision: row.GetChanged().GetIndex()}
+			_, err := w.Propose(w.t.Context(), &metav1.Command{Kind: &metav1.Command_PutRemote{PutRemote: put}})
+			w.must(err)
+			_, err = w.nodes[1].Client(w.t.Context(), "hub")
+			if !errors.Is(err, remote.ErrDenied) || !strings.Contains(err.Error(), "was revoked") {
+				t.Errorf("%.20s: got %v", settings, err)
+			}
+			w.must(w.set("hub", settings))
+			_, err = w.nodes[1].Client(w.t.Context(), "hub")
+			w.must(err)
+			w.must(w.set("hub", `client_certificate: ""`))
+		}
+	})
+}

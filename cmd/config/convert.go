@@ -43,6 +43,7 @@ func (c *Config) ForCluster(secrets []string, m *metrics.Registry, log *slog.Log
 			SparseImages: c.Validation.SparseImages, SparseIndexes: c.Validation.SparseIndexes,
 			EventCount: eventCount, EventAge: int64(eventAge), Trash: c.Trash.settings(),
 			ForbidPublic: c.Projects.ForbidPublic, ForbidAnonymousPush: c.Projects.ForbidAnonymousPush, RequireTotp: c.Auth.RequireTOTP,
+			LocalDisabled: c.Auth.LocalDisabled,
 		},
 		PrivateStore: c.Storage.Driver == "filesystem" && !c.Storage.Filesystem.Shared,
 		ReadsOffline: n.ReadsOffline, ReadsStale: n.ReadsStale, MinFree: n.MinFree, Ballast: n.Ballast,

@@ -50,6 +50,7 @@ var hints = map[protoreflect.FullName]bool{
 	"pontoon.meta.v1.Scanner.warning":                true,
 	"pontoon.meta.v1.Settings.forbid_anonymous_push": true,
 	"pontoon.meta.v1.Settings.forbid_public":         true,
+	"pontoon.meta.v1.Settings.local_disabled":        true,
 	"pontoon.meta.v1.Settings.require_totp":          true,
 	"pontoon.meta.v1.Settings.security":              true,
 	"pontoon.meta.v1.WebhookStep.deliveries":         true,

@@ -56,6 +56,8 @@ func describeLogin(u *adminv1.User) string {
 		return "local" + states[u.GetLocal().GetState()] + factors[u.GetLocal().GetSecondFactor()]
 	case u.GetRenamedTo() != "":
 		return "renamed to " + u.GetRenamedTo()
+	case u.GetLoginOverdue():
+		return u.GetSource() + ", needs a confirmation"
 	case u.GetAwaitsLogin():
 		return u.GetSource() + ", awaits login"
 	case u.GetAbsent():

@@ -3,6 +3,7 @@ package server
 import (
 	"context"
 
+	"github.com/pontoon-registry/pontoon/cluster"
 	"github.com/pontoon-registry/pontoon/cmd/internal/bucket"
 	"github.com/pontoon-registry/pontoon/cmd/internal/doctor"
 )
@@ -19,6 +20,6 @@ func (r *registry) openDoctor(context.Context) error {
 	}
 	c.RegionBucket = func(region string) *bucket.Bucket { return r.regionStores[region].bucket }
 	r.doctor = doctor.NewNode(c)
-	addLeaderJob(r.node, "shared-settings", func(ctx context.Context) error { return watchSettings(ctx, r.memberDifferences) })
+	r.node.Lead(cluster.Duty{Name: "shared-settings", Run: r.watchSharedSettings})
 	return nil
 }

@@ -78,7 +78,8 @@ func (r identityResolver) findAccount(ctx context.Context, user *metav1.Account,
 			out.Name, out.HasAccount = strings.TrimPrefix(holder, policy.KindUser), true
 			return nil
 		}
-		out.NameTaken = isLocal || v.Access().Account(policy.KindUser+out.GetName()) != nil
+		subject := policy.KindUser + out.GetName()
+		out.NameTaken = isLocal || v.Access().Account(subject) != nil || v.Access().RenamedTo(subject) != ""
 		return err
 	})
 }

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/pontoon-registry/pontoon/cluster"
 	"github.com/pontoon-registry/pontoon/cluster/pace"
 	"github.com/pontoon-registry/pontoon/cmd/internal/doctor"
 	"github.com/pontoon-registry/pontoon/meta"
@@ -56,10 +57,45 @@ func (r *registry) memberDifferences(ctx context.Context) map[string]string {
 	system, _ := r.node.System() // other checks report an unreadable state
 	if s := system.GetSettings(); s.GetInherited() {
 		found["failover"] = fmt.Sprintf("the former primary site was stricter than this configuration, and its rules stay in force: "+
-			"on all nodes, set auth.local.requiretotp to %s, projects.forbidpublic to %t and projects.forbidanonymouspush to %t",
-			s.GetRequireTotp(), s.GetForbidPublic(), s.GetForbidAnonymousPush())
+			"on all nodes, set auth.local.requiretotp to %s, auth.local.disabled to %t, projects.forbidpublic to %t "+
+			"and projects.forbidanonymouspush to %t",
+			s.GetRequireTotp(), s.GetLocalDisabled(), s.GetForbidPublic(), s.GetForbidAnonymousPush())
 	}
 	return found
+}
+
+// watchSharedSettings is the leader job that compares the members' settings, and keeps the record for standbys current.
+func (r *registry) watchSharedSettings(ctx context.Context, lead cluster.Leadership) error {
+	return watchSettings(ctx, func(ctx context.Context) map[string]string {
+		err := r.recordSettings(ctx, lead.Term)
+		found := r.memberDifferences(ctx)
+		if err != nil {
+			found["record"] = "record the security settings for standbys: " + err.Error()
+		}
+		return found
+	})
+}
+
+// recordSettings repeats the term's OpenTerm if the recorded security settings are outdated. The htpasswd file can change during a
+// term, and a term that began before the upgrade was finalized has recorded none.
+func (r *registry) recordSettings(ctx context.Context, term uint64) error {
+	ctx, cancel := context.WithTimeout(ctx, settingsInterval)
+	defer cancel()
+	settings := r.cfg.ForCluster(nil, r.metrics, r.log).Settings
+	settings.Security = r.comparedSettings()
+	outdated := false
+	err := r.ledger.View(ctx, meta.Read{Local: true}, func(v *meta.View) error {
+		recorded := v.Access().SecuritySettings()
+		differs := func(s *metav1.NamedSetting) bool { return recorded[s.GetName()] != s.GetValue() }
+		outdated = v.Access().Identities() == nil && slices.ContainsFunc(settings.GetSecurity(), differs)
+		return nil
+	})
+	if err != nil || !outdated {
+		return err
+	}
+	open := &metav1.OpenTerm{Term: term, NodeId: r.node.ID(), Settings: settings}
+	_, err = r.ledger.Propose(ctx, &metav1.Command{Envelope: &metav1.Envelope{}, Kind: &metav1.Command_OpenTerm{OpenTerm: open}})
+	return err
 }
 
 // watchOwnSettings is the job that compares the settings in use with the node's files and, on a standby, with the primary site.
@@ -79,9 +115,10 @@ func (r *registry) primaryDifferences(ctx context.Context) map[string]string {
 	if r.isMember() {
 		return found
 	}
+	settings := r.comparedSettings()
 	_ = r.standby.View(ctx, meta.Read{}, func(v *meta.View) error { // the job standby reports a state that cannot be served
 		primary := v.Access().SecuritySettings()
-		for _, own := range r.securitySettings() {
+		for _, own := range settings {
 			name := own.GetName()
 			if value, known := primary[name]; known && value != own.GetValue() {
 				found[name] = fmt.Sprintf("%s is %q on this standby node, and %q at the primary site: make it the same at both sites",
@@ -98,6 +135,17 @@ func (r *registry) securitySettings() []*metav1.NamedSetting {
 		return nil
 	}
 	return r.settings.First.Security()
+}
+
+// comparedSettings returns securitySettings and the digest of the htpasswd entries. The digest's name identifies its key, so that
+// sites do not compare it in the middle of a rotation of the cluster secret.
+func (r *registry) comparedSettings() []*metav1.NamedSetting {
+	settings := r.securitySettings()
+	if !r.cfg.Auth.Has("htpasswd") {
+		return settings
+	}
+	name := "the htpasswd file (hashed with the cluster secret " + r.trust.SecretIDs()[0] + ")"
+	return append(settings, &metav1.NamedSetting{Name: name, Value: r.htpasswdDigest()})
 }
 
 // htpasswdDigest describes the loaded htpasswd entries. Guesses cannot be tested against it without the cluster secret.

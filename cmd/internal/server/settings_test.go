@@ -42,3 +42,24 @@ func TestAChangeThatOutlastsARollingRestartIsAProblem(t *testing.T) {
 		expectAfter(2*settingsInterval, false)
 	})
 }
+
+func TestAChangedPasswordIsRecordedForStandbysWithinATerm(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "htpasswd")
+	write := func(t *testing.T, line string) {
+		if err := os.WriteFile(path, []byte(line), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	write(t, "ben:$2b$04$hH733wmbOkoQDkgU7P41M.O6o/zC.ouNb15MRK9c3bq2GoqSUyVay")
+	simulatePreparedNode(t, func(*registry) {}, func(t *testing.T, r *registry) {
+		before := r.htpasswdDigest()
+		write(t, "ben:$2y$04$OKHKdO774ik5PwUtu6.HiekQ9APzurfw2i757ZSqWjjTB9Fj9UeQy\n")
+		time.Sleep(3 * settingsInterval)
+		after := r.htpasswdDigest()
+		system, err := r.node.System()
+		recorded := fmt.Sprint(system.GetSettings().GetSecurity())
+		if err != nil || after == before || !strings.Contains(recorded, after) {
+			t.Errorf("the digest changed from %s to %s, and the record is %s (%v)", before, after, recorded, err)
+		}
+	}, "REGISTRY_AUTH_HTPASSWD_PATH="+path)
+}

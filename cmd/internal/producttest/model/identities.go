@@ -97,6 +97,10 @@ func ssoLogin(s *Site, p *Prediction, op Op) {
 	if (id != "" && id != op.From) || (owner != "" && owner != former) {
 		p.Refuse(FollowsPerson, Unauthenticated)
 	}
+	isAssigned := s.hasAccount(op.Name) || s.hasRoles(op.Name)
+	if former != "" && former != owner && isAssigned {
+		p.Refuse(FollowsPerson, Unauthenticated)
+	}
 	p.Commit = func(Result) {
 		if former != "" {
 			s.renameUser(former, op.Name)
@@ -124,15 +128,12 @@ func (s *Site) renameUser(from, to string) {
 // confirmUser accepts the next login as Name. Its value is the outcome.
 func confirmUser(s *Site, p *Prediction, op Op) {
 	s.authorizeCall(p, op.User, "administer", "**")
-	switch {
-	case !s.hasAccount(op.Name):
+	if !s.hasAccount(op.Name) {
 		p.Expect(FollowsPerson, "skipped")
-	case s.People.IDs[op.Name] == "":
-		p.Expect(FollowsPerson, "unchanged")
-	default:
-		p.Expect(FollowsPerson, "changed")
-		p.Commit = func(Result) { s.People.IDs[op.Name] = "" }
+		return
 	}
+	p.Expect(FollowsPerson, "changed")
+	p.Commit = func(Result) { s.People.IDs[op.Name] = "" }
 }
 
 // moveUser gives the user From the name Name. Mode merge allows that name to have a user. Its value is the outcome.

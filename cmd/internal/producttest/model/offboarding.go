@@ -65,6 +65,9 @@ func offboard(s *Site, p *Prediction, op Op) {
 			s.revokeInBackup(op)
 			s.revokeLinks(op)
 		}
+		if op.N == 1 && op.Name == "" {
+			s.revokeRemoteLogins(op)
+		}
 		for _, m := range mirrors {
 			if op.Name != "" {
 				m.setCreator(op.Name)

@@ -14,6 +14,14 @@ const Problem = "problem"
 
 var spareRemotes = []string{"spare", "team/spare", "prod/spare"}
 
+// SpareRemote is the login of a spare remote. All logins have the same password.
+type SpareRemote struct {
+	User string
+	// Issuers are the subjects that have stored the password.
+	Issuers []string
+	Revoked bool
+}
+
 // remotesFeature changes the logins of spare remotes. The remotes of caches and mirrors keep theirs.
 func remotesFeature() Feature {
 	const vendorRepo = "vendor/app"
@@ -65,10 +73,12 @@ func (s *Site) usesRemote(name string) bool {
 
 // createRemote creates the remote Name, which logs in to the second site as Subject.
 func createRemote(s *Site, p *Prediction, op Op) {
-	if s.authorizeCall(p, op.User, "administer", ownerOf(op.Name)) && s.Remotes[op.Name] != "" {
+	if s.authorizeCall(p, op.User, "administer", ownerOf(op.Name)) && s.Remotes[op.Name] != nil {
 		p.Refuse(Absent, Refused)
 	}
-	p.Commit = func(Result) { s.Remotes[op.Name] = op.Subject }
+	p.Commit = func(Result) {
+		s.Remotes[op.Name] = &SpareRemote{User: op.Subject, Issuers: []string{s.subject(op.User)}}
+	}
 }
 
 // selectedRemote returns the full name of the remote Name. An admin of only one project with such a remote can omit the project.
@@ -85,17 +95,43 @@ func (s *Site) selectedRemote(op Op) string {
 // changeRemote has the arguments of createRemote. Mode keep-password omits the password.
 func changeRemote(s *Site, p *Prediction, op Op) {
 	op.Name = s.selectedRemote(op)
-	s.manage(p, op, s.Remotes[op.Name] != "")
-	if op.Mode == "keep-password" && op.Subject != s.Remotes[op.Name] {
+	r := s.Remotes[op.Name]
+	s.manage(p, op, r != nil)
+	if op.Mode == "keep-password" && (r == nil || r.Revoked || r.User != op.Subject) {
 		p.Refuse(RemotePassword, Refused)
 	}
-	p.Commit = func(Result) { s.Remotes[op.Name] = op.Subject }
+	p.Commit = func(Result) {
+		if r.Revoked {
+			r.Issuers = nil
+		}
+		if op.Mode != "keep-password" {
+			r.User, r.Issuers, r.Revoked = op.Subject, append(r.Issuers, s.subject(op.User)), false
+		}
+	}
+}
+
+// revokeRemoteLogins deletes the passwords that Subject stored in the remotes of Project, or in all remotes.
+func (s *Site) revokeRemoteLogins(op Op) {
+	for name, r := range s.Remotes {
+		inScope := op.Project == "" || op.Project == projectOf(name)
+		if r.Revoked || !inScope || !slices.Contains(r.Issuers, op.Subject) {
+			continue
+		}
+		r.Revoked = true
+		if s.backup == nil {
+			continue
+		}
+		isIssuer := func(subject string) bool { return slices.Contains(r.Issuers, subject) }
+		if earlier := s.backup.content.Remotes[name]; earlier != nil && slices.ContainsFunc(earlier.Issuers, isIssuer) {
+			s.backup.revoked = append(s.backup.revoked, &earlier.Revoked)
+		}
+	}
 }
 
 func deleteRemote(s *Site, p *Prediction, op Op) {
 	op.Name = s.selectedRemote(op)
 	used := s.usesRemote(op.Name)
-	s.manage(p, op, used || s.Remotes[op.Name] != "")
+	s.manage(p, op, used || s.Remotes[op.Name] != nil)
 	if used {
 		p.Refuse(RemoteInUse, Refused)
 	}
@@ -105,9 +141,9 @@ func deleteRemote(s *Site, p *Prediction, op Op) {
 // lookUpImage returns the image that the remote Name finds for Repo:Tag, or Problem.
 func lookUpImage(s *Site, p *Prediction, op Op) {
 	login, peer := s.Remotes[op.Name], s.world.Sites[1]
-	s.manage(p, op, login != "")
+	s.manage(p, op, login != nil)
 	image := peer.repo(op.Repo).Tags[op.Tag].Image
-	if image == "" || !peer.can(login, "pull", op.Repo) {
+	if image == "" || login == nil || login.Revoked || !peer.can(login.User, "pull", op.Repo) {
 		image = Problem
 	}
 	p.Expect(RemoteLogin, image)

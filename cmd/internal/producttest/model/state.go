@@ -8,7 +8,7 @@ import (
 // Content is the state that a restore from a backup takes from the chosen point in time.
 type Content struct {
 	Webhooks map[string]*Webhook
-	Remotes  map[string]string // the user of each spare remote
+	Remotes  map[string]*SpareRemote
 	Findings map[string]string // Severities, as rescans have changed them
 
 	Repos     map[string]*Repo
@@ -30,7 +30,7 @@ type Content struct {
 
 func newContent() Content {
 	return Content{
-		Webhooks: map[string]*Webhook{}, Remotes: map[string]string{}, Findings: maps.Clone(Severities),
+		Webhooks: map[string]*Webhook{}, Remotes: map[string]*SpareRemote{}, Findings: maps.Clone(Severities),
 		Repos: map[string]*Repo{}, Deleted: map[string][]*Repo{}, Freezes: map[string]Freeze{},
 		Quotas: map[string]Quota{}, Retention: map[string]RetentionRule{},
 		Caches: map[string]*Cache{}, Mirrors: map[string]*Mirror{}, Scanned: map[string]bool{}, ScanMayFail: map[string]bool{},

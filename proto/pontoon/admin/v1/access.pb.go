@@ -2560,7 +2560,9 @@ type User struct {
 	// Set for a former name that is reserved: the present name of its user.
 	RenamedTo string `protobuf:"bytes,10,opt,name=renamed_to,json=renamedTo,proto3" json:"renamed_to,omitempty"`
 	// True if an admin has assigned the name to the next person who logs in with it at the source.
-	AwaitsLogin   bool `protobuf:"varint,11,opt,name=awaits_login,json=awaitsLogin,proto3" json:"awaits_login,omitempty"`
+	AwaitsLogin bool `protobuf:"varint,11,opt,name=awaits_login,json=awaitsLogin,proto3" json:"awaits_login,omitempty"`
+	// True if that login did not happen within seven days. Nobody can log in with the name until an admin confirms it again.
+	LoginOverdue  bool `protobuf:"varint,12,opt,name=login_overdue,json=loginOverdue,proto3" json:"login_overdue,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2668,6 +2670,13 @@ func (x *User) GetRenamedTo() string {
 func (x *User) GetAwaitsLogin() bool {
 	if x != nil {
 		return x.AwaitsLogin
+	}
+	return false
+}
+
+func (x *User) GetLoginOverdue() bool {
+	if x != nil {
+		return x.LoginOverdue
 	}
 	return false
 }
@@ -3062,7 +3071,7 @@ const file_pontoon_admin_v1_access_proto_rawDesc = "" +
 	"needsReset\"i\n" +
 	"\x11ListUsersResponse\x12,\n" +
 	"\x05users\x18\x01 \x03(\v2\x16.pontoon.admin.v1.UserR\x05users\x12&\n" +
-	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\"\xe5\x02\n" +
+	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\"\x8a\x03\n" +
 	"\x04User\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1f\n" +
 	"\vin_htpasswd\x18\x02 \x01(\bR\n" +
@@ -3077,7 +3086,8 @@ const file_pontoon_admin_v1_access_proto_rawDesc = "" +
 	"\n" +
 	"renamed_to\x18\n" +
 	" \x01(\tR\trenamedTo\x12!\n" +
-	"\fawaits_login\x18\v \x01(\bR\vawaitsLogin\"-\n" +
+	"\fawaits_login\x18\v \x01(\bR\vawaitsLogin\x12#\n" +
+	"\rlogin_overdue\x18\f \x01(\bR\floginOverdue\"-\n" +
 	"\x11ForgetUserRequest\x12\x18\n" +
 	"\asubject\x18\x01 \x01(\tR\asubject\"0\n" +
 	"\x12ForgetUserResponse\x12\x1a\n" +

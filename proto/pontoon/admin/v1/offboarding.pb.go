@@ -465,7 +465,8 @@ type OffboardRequest struct {
 	// The name of the user who takes over the objects. The user must already administer them, and gains no role.
 	HandOver string `protobuf:"bytes,4,opt,name=hand_over,json=handOver,proto3" json:"hand_over,omitempty"`
 	// Revoke the robot secrets, mappings and password links that the subject created. Without hand_over, also stop the subject's
-	// replication rules and webhooks until an admin updates them or hands them over.
+	// replication rules and webhooks until an admin updates them or hands them over, and delete the passwords and client keys
+	// that the subject stored in remotes.
 	Revoke bool `protobuf:"varint,5,opt,name=revoke,proto3" json:"revoke,omitempty"`
 	// For deleting: also remove the name from all projects, groups and rules. A local user's roles are always removed.
 	RemoveRoles bool `protobuf:"varint,6,opt,name=remove_roles,json=removeRoles,proto3" json:"remove_roles,omitempty"`

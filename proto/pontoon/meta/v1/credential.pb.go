@@ -240,7 +240,9 @@ type ImportCredentials struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Changes []*CredentialChange    `protobuf:"bytes,1,rep,name=changes,proto3" json:"changes,omitempty"`
 	// Accept credentials that are older than their rows, or were removed.
-	AllowOlder    bool `protobuf:"varint,2,opt,name=allow_older,json=allowOlder,proto3" json:"allow_older,omitempty"`
+	AllowOlder bool `protobuf:"varint,2,opt,name=allow_older,json=allowOlder,proto3" json:"allow_older,omitempty"`
+	// Up to 1,000 OIDC users whose secrets are not imported. Each name that is unused is tied to its ID. Since version 12.
+	Placeholders  []*NoteAccount `protobuf:"bytes,3,rep,name=placeholders,proto3" json:"placeholders,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -287,6 +289,13 @@ func (x *ImportCredentials) GetAllowOlder() bool {
 		return x.AllowOlder
 	}
 	return false
+}
+
+func (x *ImportCredentials) GetPlaceholders() []*NoteAccount {
+	if x != nil {
+		return x.Placeholders
+	}
+	return nil
 }
 
 // CredentialChange is the state of one credential in its source.
@@ -396,11 +405,12 @@ const file_pontoon_meta_v1_credential_proto_rawDesc = "" +
 	"generation\x18\v \x01(\x04R\n" +
 	"generation\x12\x18\n" +
 	"\aremoved\x18\f \x01(\bR\aremoved\x12\x18\n" +
-	"\aretired\x18\r \x01(\bR\aretired\"q\n" +
+	"\aretired\x18\r \x01(\bR\aretired\"\xb3\x01\n" +
 	"\x11ImportCredentials\x12;\n" +
 	"\achanges\x18\x01 \x03(\v2!.pontoon.meta.v1.CredentialChangeR\achanges\x12\x1f\n" +
 	"\vallow_older\x18\x02 \x01(\bR\n" +
-	"allowOlder\"\xd4\x01\n" +
+	"allowOlder\x12@\n" +
+	"\fplaceholders\x18\x03 \x03(\v2\x1c.pontoon.meta.v1.NoteAccountR\fplaceholders\"\xd4\x01\n" +
 	"\x10CredentialChange\x12;\n" +
 	"\n" +
 	"credential\x18\x01 \x01(\v2\x1b.pontoon.meta.v1.CredentialR\n" +
@@ -430,20 +440,22 @@ var file_pontoon_meta_v1_credential_proto_goTypes = []any{
 	(*CredentialChange)(nil),  // 3: pontoon.meta.v1.CredentialChange
 	(*Password)(nil),          // 4: pontoon.meta.v1.Password
 	(*Stamp)(nil),             // 5: pontoon.meta.v1.Stamp
-	(*Account)(nil),           // 6: pontoon.meta.v1.Account
+	(*NoteAccount)(nil),       // 6: pontoon.meta.v1.NoteAccount
+	(*Account)(nil),           // 7: pontoon.meta.v1.Account
 }
 var file_pontoon_meta_v1_credential_proto_depIdxs = []int32{
 	0, // 0: pontoon.meta.v1.Credential.name:type_name -> pontoon.meta.v1.CredentialName
 	4, // 1: pontoon.meta.v1.Credential.hash:type_name -> pontoon.meta.v1.Password
 	5, // 2: pontoon.meta.v1.Credential.imported:type_name -> pontoon.meta.v1.Stamp
 	3, // 3: pontoon.meta.v1.ImportCredentials.changes:type_name -> pontoon.meta.v1.CredentialChange
-	1, // 4: pontoon.meta.v1.CredentialChange.credential:type_name -> pontoon.meta.v1.Credential
-	6, // 5: pontoon.meta.v1.CredentialChange.account:type_name -> pontoon.meta.v1.Account
-	6, // [6:6] is the sub-list for method output_type
-	6, // [6:6] is the sub-list for method input_type
-	6, // [6:6] is the sub-list for extension type_name
-	6, // [6:6] is the sub-list for extension extendee
-	0, // [0:6] is the sub-list for field type_name
+	6, // 4: pontoon.meta.v1.ImportCredentials.placeholders:type_name -> pontoon.meta.v1.NoteAccount
+	1, // 5: pontoon.meta.v1.CredentialChange.credential:type_name -> pontoon.meta.v1.Credential
+	7, // 6: pontoon.meta.v1.CredentialChange.account:type_name -> pontoon.meta.v1.Account
+	7, // [7:7] is the sub-list for method output_type
+	7, // [7:7] is the sub-list for method input_type
+	7, // [7:7] is the sub-list for extension type_name
+	7, // [7:7] is the sub-list for extension extendee
+	0, // [0:7] is the sub-list for field type_name
 }
 
 func init() { file_pontoon_meta_v1_credential_proto_init() }

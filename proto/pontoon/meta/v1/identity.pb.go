@@ -30,9 +30,12 @@ type NamePeriod struct {
 	NextSubject string `protobuf:"bytes,2,opt,name=next_subject,json=nextSubject,proto3" json:"next_subject,omitempty"`
 	NextPeriod  uint64 `protobuf:"varint,3,opt,name=next_period,json=nextPeriod,proto3" json:"next_period,omitempty"`
 	// True if roles moved to the next name. Files outside the registry may still grant them to this name.
-	HadRoles      bool `protobuf:"varint,4,opt,name=had_roles,json=hadRoles,proto3" json:"had_roles,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	HadRoles bool `protobuf:"varint,4,opt,name=had_roles,json=hadRoles,proto3" json:"had_roles,omitempty"`
+	// True if only the account was deleted, and next_subject is the same name. Its next user may be the same person, and gets the
+	// roles and the responsibility for credentials, but not the mirrors and webhooks.
+	AccountDeleted bool `protobuf:"varint,5,opt,name=account_deleted,json=accountDeleted,proto3" json:"account_deleted,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *NamePeriod) Reset() {
@@ -93,10 +96,17 @@ func (x *NamePeriod) GetHadRoles() bool {
 	return false
 }
 
+func (x *NamePeriod) GetAccountDeleted() bool {
+	if x != nil {
+		return x.AccountDeleted
+	}
+	return false
+}
+
 // ConfirmAccounts gives up to 1,000 accounts the IDs that their source now has for the same users. Nothing else changes.
 type ConfirmAccounts struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// An empty ID accepts the ID of the next login.
+	// An empty ID accepts the ID of the next login within seven days.
 	Accounts      []*NoteAccount `protobuf:"bytes,1,rep,name=accounts,proto3" json:"accounts,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -190,7 +200,7 @@ type UserMove struct {
 	Subject string                 `protobuf:"bytes,1,opt,name=subject,proto3" json:"subject,omitempty"`
 	// It may equal subject.
 	NewSubject string `protobuf:"bytes,2,opt,name=new_subject,json=newSubject,proto3" json:"new_subject,omitempty"`
-	// The user's new account. An empty ID accepts the ID of the next login.
+	// The user's new account. An empty ID accepts the ID of the next login within seven days.
 	Account *Account `protobuf:"bytes,3,opt,name=account,proto3" json:"account,omitempty"`
 	// The user becomes or stays a local user.
 	Local bool `protobuf:"varint,4,opt,name=local,proto3" json:"local,omitempty"`
@@ -295,14 +305,15 @@ var File_pontoon_meta_v1_identity_proto protoreflect.FileDescriptor
 
 const file_pontoon_meta_v1_identity_proto_rawDesc = "" +
 	"\n" +
-	"\x1epontoon/meta/v1/identity.proto\x12\x0fpontoon.meta.v1\x1a\x1dpontoon/meta/v1/account.proto\x1a\x1bpontoon/meta/v1/state.proto\x1a\x1apontoon/meta/v1/user.proto\"\x9b\x01\n" +
+	"\x1epontoon/meta/v1/identity.proto\x12\x0fpontoon.meta.v1\x1a\x1dpontoon/meta/v1/account.proto\x1a\x1bpontoon/meta/v1/state.proto\x1a\x1apontoon/meta/v1/user.proto\"\xc4\x01\n" +
 	"\n" +
 	"NamePeriod\x12,\n" +
 	"\x05ended\x18\x01 \x01(\v2\x16.pontoon.meta.v1.StampR\x05ended\x12!\n" +
 	"\fnext_subject\x18\x02 \x01(\tR\vnextSubject\x12\x1f\n" +
 	"\vnext_period\x18\x03 \x01(\x04R\n" +
 	"nextPeriod\x12\x1b\n" +
-	"\thad_roles\x18\x04 \x01(\bR\bhadRoles\"K\n" +
+	"\thad_roles\x18\x04 \x01(\bR\bhadRoles\x12'\n" +
+	"\x0faccount_deleted\x18\x05 \x01(\bR\x0eaccountDeleted\"K\n" +
 	"\x0fConfirmAccounts\x128\n" +
 	"\baccounts\x18\x01 \x03(\v2\x1c.pontoon.meta.v1.NoteAccountR\baccounts\"<\n" +
 	"\tMoveUsers\x12/\n" +

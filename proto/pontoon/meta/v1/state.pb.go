@@ -1296,9 +1296,11 @@ type Settings struct {
 	RequireTotp string `protobuf:"bytes,11,opt,name=require_totp,json=requireTotp,proto3" json:"require_totp,omitempty"`
 	// The leader's security settings, sorted by name, which standbys compare with their own.
 	Security []*NamedSetting `protobuf:"bytes,12,rep,name=security,proto3" json:"security,omitempty"`
-	// Set by Apply while require_totp, forbid_public or forbid_anonymous_push is stricter than the leader's configuration,
-	// because it was kept in a failover.
-	Inherited     bool `protobuf:"varint,13,opt,name=inherited,proto3" json:"inherited,omitempty"`
+	// Set by Apply while require_totp, local_disabled, forbid_public or forbid_anonymous_push is stricter than the leader's
+	// configuration, because it was kept in a failover.
+	Inherited bool `protobuf:"varint,13,opt,name=inherited,proto3" json:"inherited,omitempty"`
+	// If true, standbys reject the logins of local users. So do all nodes while inherited is set.
+	LocalDisabled bool `protobuf:"varint,14,opt,name=local_disabled,json=localDisabled,proto3" json:"local_disabled,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1420,6 +1422,13 @@ func (x *Settings) GetSecurity() []*NamedSetting {
 func (x *Settings) GetInherited() bool {
 	if x != nil {
 		return x.Inherited
+	}
+	return false
+}
+
+func (x *Settings) GetLocalDisabled() bool {
+	if x != nil {
+		return x.LocalDisabled
 	}
 	return false
 }
@@ -5530,7 +5539,7 @@ const file_pontoon_meta_v1_state_proto_rawDesc = "" +
 	"\twall_time\x18\x05 \x01(\x03R\bwallTime\x12,\n" +
 	"\x12restored_wall_time\x18\x06 \x01(\x03R\x10restoredWallTime\x12\x16\n" +
 	"\x06paused\x18\a \x01(\bR\x06paused\x12\x1b\n" +
-	"\bfailover\x18\xe0\x03 \x01(\bR\bfailover\"\xf9\x03\n" +
+	"\bfailover\x18\xe0\x03 \x01(\bR\bfailover\"\xa0\x04\n" +
 	"\bSettings\x12\x14\n" +
 	"\x05grace\x18\x01 \x01(\x03R\x05grace\x12'\n" +
 	"\x0fupload_lifetime\x18\x02 \x01(\x03R\x0euploadLifetime\x12#\n" +
@@ -5546,7 +5555,8 @@ const file_pontoon_meta_v1_state_proto_rawDesc = "" +
 	" \x01(\bR\x13forbidAnonymousPush\x12!\n" +
 	"\frequire_totp\x18\v \x01(\tR\vrequireTotp\x129\n" +
 	"\bsecurity\x18\f \x03(\v2\x1d.pontoon.meta.v1.NamedSettingR\bsecurity\x12\x1c\n" +
-	"\tinherited\x18\r \x01(\bR\tinherited\"8\n" +
+	"\tinherited\x18\r \x01(\bR\tinherited\x12%\n" +
+	"\x0elocal_disabled\x18\x0e \x01(\bR\rlocalDisabled\"8\n" +
 	"\fNamedSetting\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value\"m\n" +
