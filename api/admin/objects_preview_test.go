@@ -73,7 +73,7 @@ func TestPreviewsShowDeletionsThatOnlyAGracePeriodDelays(t *testing.T) {
 	f.push("a", "v1")
 	f.want("lead", "RemoveTag", "{'repository':'pay/app','tag':'a'}")
 	f.want("lead", "Restore", tagA+"}")
-	keepReleases := strings.Replace(keepAllObject, "'*'", "'v*'", 1)
+	keepReleases := strings.Replace(keepAllObject, "'*'", "'v*','old'", 1) // all other tags, so that none is deleted now
 	want := []string{"only a grace period keeps", "1 (pay/app:a)", "!deletes nothing"}
 	f.want("lead", "ApplyObjects", objectsOf("", deleteAllObject, keepReleases), want...)
 	f.want("root", "PlanRetention", "", want...)
