@@ -8169,7 +8169,7 @@ components:
           description: 'For deleting: also remove the name from all projects, groups and rules. A local user''s roles are always removed.'
         revoke:
           type: boolean
-          description: Revoke the robot secrets, mappings and password links that the subject created. Without hand_over, also stop the subject's replication rules and webhooks until an admin updates them or hands them over.
+          description: Revoke the robot secrets, mappings and password links that the subject created. Without hand_over, also stop the subject's replication rules and webhooks until an admin updates them or hands them over, and delete the passwords and client keys that the subject stored in remotes.
         subject:
           type: string
           description: user:NAME, or any member that is to be removed.
@@ -11350,6 +11350,9 @@ components:
         local:
           allOf: [{$ref: '#/components/schemas/pontoon.admin.v1.LocalUser'}]
           description: Set for a local user.
+        loginOverdue:
+          type: boolean
+          description: True if that login did not happen within seven days. Nobody can log in with the name until an admin confirms it again.
         name:
           type: string
         renamedTo:
