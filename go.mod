@@ -9,7 +9,7 @@ require (
 	github.com/Azure/azure-sdk-for-go/sdk/azidentity v1.14.1 // Azure: service principals, managed identities and workload identities
 	github.com/Azure/azure-sdk-for-go/sdk/storage/azblob v1.8.0 // the Azure Blob Storage client. Hold at v1.8.0: v1.8.1 adds Apache Arrow
 	github.com/BurntSushi/toml v1.6.0 // the agent: reads containerd's hosts.toml and config.toml, and reports the order of tables
-	github.com/CycloneDX/cyclonedx-go v0.12.0 // package search: decodes CycloneDX components; make release: the bill of materials
+	github.com/CycloneDX/cyclonedx-go v0.12.0 // scanning: writes package lists; make release: the bill of materials
 	github.com/KimMachineGun/automemlimit v1.0.2 // reads the memory limit from cgroups v1 and v2, however they are mounted
 	github.com/anishathalye/porcupine v1.3.1 // tests: checks histories for linearizability
 	github.com/aws/aws-sdk-go-v2 v1.47.7 // S3, with the standard AWS credential chain
@@ -53,7 +53,6 @@ require (
 	github.com/sigstore/protobuf-specs v0.5.1 // Cosign signatures: the bundle types
 	github.com/sigstore/sigstore-go v1.3.0 // keyless signatures: logs, timestamps, trusted roots. Hold at v1.3.0: v1.4 requires Go 1.27
 	github.com/sony/gobreaker/v2 v2.4.0 // the circuit breaker for the object store: small, no dependencies, supports two-step calls
-	github.com/spdx/tools-golang v0.5.7 // package search: the types of SPDX documents, from the SPDX project
 	github.com/spf13/cobra v1.10.2 // the command line: help, completion and POSIX flags
 	github.com/spf13/pflag v1.0.10 // cobra's flags, for flag aliases
 	github.com/spiffe/go-spiffe/v2 v2.8.1 // SPIFFE IDs, bundles and X.509-SVIDs; the version is the one that grpc requires
@@ -93,7 +92,6 @@ require (
 	github.com/DataDog/zstd v1.5.7 // indirect
 	github.com/RaduBerinde/axisds v0.1.0 // indirect
 	github.com/RaduBerinde/btreemap v0.0.0-20250419174037-3d62b7205d54 // indirect
-	github.com/anchore/go-struct-converter v0.1.0 // indirect
 	github.com/armon/go-metrics v0.4.1 // indirect
 	github.com/asaskevich/govalidator v0.0.0-20230301143203-a9d515a09cc2 // indirect
 	github.com/aws/aws-sdk-go-v2/aws/protocol/eventstream v1.7.26 // indirect

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/pontoon-registry/pontoon/meta/pkgquery"
 	"github.com/pontoon-registry/pontoon/meta/policy"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
@@ -29,6 +30,8 @@ type PackageSource struct {
 	Blob *metav1.Blob
 	// Problem says why the blob must not be read for this image.
 	Problem string
+	// Unassessed is true for the list of a scanner that does not support the image.
+	Unassessed bool
 
 	pushed uint64
 }
@@ -104,6 +107,7 @@ func (v *View) PackageSources(image ManifestName) (sources []PackageSource, isIm
 		if report := (&metav1.Report{}); v.decode(k, value, report) && len(report.GetPackages()) > 0 && v.scans(scanner, image.Repository) {
 			sources = append(sources, PackageSource{
 				Digest: Digest(report.GetPackages()), MediaType: "application/vnd.cyclonedx+json", Place: "scanner",
+				Unassessed: isUnscannable(v.effectiveReport(image.Digest, scanner)),
 			})
 		}
 		return true
@@ -114,6 +118,26 @@ func (v *View) PackageSources(image ManifestName) (sources []PackageSource, isIm
 		}
 	}
 	return sources, true, v.err
+}
+
+// ReportedPackages returns the distinct vulnerable packages in those reports of an image that have no package list.
+func (v *View) ReportedPackages(image ManifestName) (packages []pkgquery.Package, _ error) {
+	seen := map[pkgquery.Package]bool{}
+	for _, scanner := range v.scanners() {
+		report := v.report(image.Digest, scanner.GetName())
+		if totalFindings(report) == 0 || len(report.GetPackages()) > 0 || !appliesTo(scanner.GetRepositories(), image.Repository) {
+			continue
+		}
+		prefix := reportKey(nil, rangeFinding, image.Digest, scanner.GetName())
+		v.scan(prefix, nil, func(k, _ []byte) bool {
+			if p := packageOfFinding(k[len(prefix):]); p.Name != "" && !seen[p] {
+				seen[p] = true
+				packages = append(packages, p)
+			}
+			return true
+		})
+	}
+	return packages, v.err
 }
 
 func (v *View) scans(scanner, repository string) bool {
@@ -219,4 +243,16 @@ func (s *sourceSearch) newest() (out []PackageSource) {
 // Covers reports whether a repository is in the scope and may be pulled from by the caller. It need not exist.
 func (b Browser) Covers(s Scope, repository string) bool {
 	return s.covers(repository) && b.rights.Allows(policy.Pull, repository)
+}
+
+// CoversAll reports whether the caller may pull from every repository that can be in the scope. It reads no repository, so the
+// result reveals none.
+func (b Browser) CoversAll(s Scope) bool {
+	if b.rights.Allows(policy.Pull, cmp.Or(s.Pattern, policy.Everything)) {
+		return true
+	}
+	if s.Project == defaultProject && !b.rights.Allows(policy.Pull, "*") {
+		return false
+	}
+	return s.Project != "" && b.rights.Allows(policy.Pull, s.Project+"/**")
 }

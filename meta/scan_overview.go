@@ -25,6 +25,8 @@ type OverviewQuery struct {
 	Fixable  bool
 	// PulledSince, unless it is 0, selects the images that were pulled at or after this wall time.
 	PulledSince int64
+	// OnlyTotals leaves Overview.Findings empty.
+	OnlyTotals bool
 	// Spent is called before reading what is not in memory. Once it returns true, the overview is incomplete.
 	Spent func() bool
 }
@@ -50,6 +52,8 @@ type OverviewTotals struct {
 	Project                       string
 	Images, Vulnerable, Unscanned int64
 	Findings                      SeverityCounts
+	// Unsupported counts the unscanned images that no scanner can assess, and Truncated the images whose report exceeds MaxFindings.
+	Unsupported, Truncated int64
 }
 
 // WidespreadFinding is a vulnerability ID with its highest severity, and one of the packages and scanners with that severity.
@@ -75,7 +79,9 @@ func (b Browser) Overview(q OverviewQuery) (*Overview, error) {
 		o.Incomplete = o.Incomplete || r.incomplete
 	}
 	o.countImages()
-	o.rankFindings(s.countVariants(o.repositories, q.PulledSince))
+	if !q.OnlyTotals {
+		o.rankFindings(s.countVariants(o.repositories, q.PulledSince))
+	}
 	return o, b.v.err
 }
 
@@ -176,6 +182,12 @@ func (t *OverviewTotals) addImage(m *manifestSummary, counts *SeverityCounts) {
 	if m.state != summaryScanned {
 		t.Unscanned++
 	}
+	if m.unsupported {
+		t.Unsupported++
+	}
+	if m.truncated {
+		t.Truncated++
+	}
 	for i, n := range counts {
 		t.Findings[i] += n
 	}
@@ -185,6 +197,8 @@ func (t *OverviewTotals) add(part *OverviewTotals) {
 	t.Images += part.Images
 	t.Vulnerable += part.Vulnerable
 	t.Unscanned += part.Unscanned
+	t.Unsupported += part.Unsupported
+	t.Truncated += part.Truncated
 	for i, n := range part.Findings {
 		t.Findings[i] += n
 	}
@@ -240,7 +254,7 @@ func (o *Overview) Image(v *View, position int) (FoundImage, SeverityCounts, err
 // AddWorst adds the reports of an image and its most severe selected vulnerabilities, with the exemptions at the wall time now.
 func (o *Overview) AddWorst(v *View, image *FoundImage, now int64) error {
 	s := imageSearch{
-		Browser: Browser{v: v}, query: ImageQuery{Fixable: o.query.Fixable}, filter: newFindingFilter("", o.query.Severity), now: now,
+		Browser: Browser{v: v}, query: ImageQuery{Fixable: o.query.Fixable}, filter: findingFilter{severity: o.query.Severity}, now: now,
 	}
 	s.addMatches(image)
 	for _, scanner := range s.scannersOf(image.Repository) {

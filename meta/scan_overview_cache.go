@@ -69,6 +69,8 @@ type manifestSummary struct {
 	// pulled is the last pull in Unix seconds, including those of the indexes that contain the manifest.
 	pulled uint32
 	state  summaryState
+	// See OverviewTotals.
+	unsupported, truncated bool
 }
 
 // digestPrefix is the start of a packed digest. It identifies a manifest in a quarter of the memory.
@@ -227,6 +229,7 @@ func (s summarizer) readResults(r *repositorySummary, d Digest, m *manifestSumma
 	for _, scanner := range r.scanners {
 		report := s.v.effectiveReport(d, scanner)
 		results = append(results, scanResult{report: report})
+		m.truncated = m.truncated || report.GetOmitted() > 0
 		if len(report.GetCounts()) > 0 || report.GetSuppressed() > 0 {
 			s.readFindings(r.name, scanner, d, m, byID)
 		}
@@ -236,6 +239,7 @@ func (s summarizer) readResults(r *repositorySummary, d Digest, m *manifestSumma
 		m.state = summaryScanned
 	case len(s.v.manifest(r.name, d).GetChildren()) == 0 && s.v.natureIn(r.name, d).runnable():
 		m.state = summaryUnscanned
+		m.unsupported = len(results) > 0 && !slices.ContainsFunc(results, func(r scanResult) bool { return !isUnscannable(r.report) })
 	default:
 		m.state = summaryNoImage
 	}

@@ -32,9 +32,11 @@ const (
 // ImageQuery selects a page of images by their scan results.
 type ImageQuery struct {
 	SearchQuery
-	// Text is a vulnerability's ID, or whole words of a package's name. Case and punctuation are ignored. If it is empty,
+	// Text is a vulnerability's ID, or a package in the language of pkgquery. If it is empty,
 	// every vulnerability matches unless a trusted VEX statement suppresses it.
 	Text string
+	// Aliases, unless it is nil, finds further packages for Text.
+	Aliases PackageAliases
 	// Severity is the lowest severity that matches.
 	Severity metav1.Severity
 	// Unscanned selects the images without a completed scan instead.
@@ -91,17 +93,11 @@ type imageSearch struct {
 // Images returns a page of the images, tagged or not, in the repositories that the caller may pull from, sorted by
 // repository and digest. Exemptions are evaluated at the wall time now.
 func (b Browser) Images(q ImageQuery, now int64) (Page[FoundImage], error) {
-	s := imageSearch{
-		Browser: b,
-		query:   q,
-		filter:  newFindingFilter(q.Text, q.Severity),
-		now:     now,
-		page:    searchPage[FoundImage]{query: q.SearchQuery},
+	filter, err := b.v.newFindingFilter(q)
+	if err != nil {
+		return Page[FoundImage]{}, err
 	}
-	if len(q.Text) > 2*maxName || (s.filter.words == "" && strings.TrimSpace(q.Text) != "") {
-		return Page[FoundImage]{}, invalid(metav1.Noun_NOUN_SCANNER,
-			"search: got %.80q, expected the ID of a vulnerability or the name of a package, such as CVE-2024-3094 or openssl", q.Text)
-	}
+	s := imageSearch{Browser: b, query: q, filter: filter, now: now, page: searchPage[FoundImage]{query: q.SearchQuery}}
 	var after []byte
 	if q.Token != "" {
 		repository, digest, _ := strings.Cut(q.Token, "@")
@@ -113,7 +109,7 @@ func (b Browser) Images(q ImageQuery, now int64) (Page[FoundImage], error) {
 	}
 	b.v.usePrivateCache()
 	s.indexed = b.v.searchIndexed()
-	if q.Unscanned || !s.indexed {
+	if q.Unscanned || !s.indexed || filter.packages != nil {
 		s.walkSummarized(after, -1, func(string, Digest) bool { return true })
 		return s.page.Page, b.v.err
 	}
@@ -290,7 +286,7 @@ func (s *imageSearch) addMatches(image *FoundImage) {
 func (s *imageSearch) matching(image *FoundImage, scanner string, n int) (all []*metav1.Finding) {
 	prefix, statements := reportKey(nil, rangeFinding, image.Digest, scanner), s.v.attachments(image.Repository, image.Digest, scanner)
 	s.v.scanRange(prefix, prefixEnd(append(bytes.Clone(prefix), ^byte(s.filter.severity))), func(k, value []byte) bool {
-		if _, id, name := cutFindingKey(k[len(prefix):]); !s.filter.matches(id, name) {
+		if !s.filter.matches(ManifestName{image.Repository, image.Digest}, k[len(prefix):]) {
 			return true
 		}
 		f := &metav1.Finding{}

@@ -15,6 +15,7 @@ import (
 // From version 10 on, each report with a vulnerability has one row of search terms: the IDs of its vulnerabilities and the
 // words of their package names. A term takes four bytes: 29 bits of a hash, and the highest severity that has the term.
 // Hashes can collide, so the row only rules reports out, and a search then reads the vulnerabilities of the others.
+// Searches use only the IDs, because a package also matches by other names. The words remain part of the replicated state.
 //
 // An inverted index would add two rows for each vulnerability. This one adds one row for each report, and in return a
 // search for a rare term reads all of these rows in sequence, until the node has the summaries for summaryFilter.
@@ -129,36 +130,10 @@ func (t reports) backfillSearchTerms() (work int) {
 	return work
 }
 
-// findingFilter selects vulnerabilities by their ID, their package and their lowest severity.
-type findingFilter struct {
-	// words is the result of searchWords, and empty for all vulnerabilities. id is its term, and parts are those of its words.
-	words    string
-	id       uint32
-	parts    []uint32
-	severity metav1.Severity
-}
-
-func newFindingFilter(text string, severity metav1.Severity) findingFilter {
-	f := findingFilter{words: searchWords(stripTitle(strings.TrimSpace(text))), severity: severity}
-	f.id = termOf(f.words)
-	for word := range strings.FieldsSeq(f.words) {
-		f.parts = append(f.parts, termOf(word))
-	}
-	return f
-}
-
-// matches reports whether the search text is the ID, or a sequence of whole words of the package's name.
-func (f findingFilter) matches(id, name string) bool {
-	return f.words == "" || searchWords(id) == f.words || strings.Contains(" "+searchWords(name)+" ", " "+f.words+" ")
-}
-
-// mayMatch reports whether a report with these search terms can have a selected vulnerability.
-func (f findingFilter) mayMatch(row []byte) bool {
-	lacks := func(term uint32) bool {
-		at := termBytes * sort.Search(len(row)/termBytes, func(i int) bool {
-			return binary.BigEndian.Uint32(row[termBytes*i:]) >= term|uint32(f.severity)
-		})
-		return at+termBytes > len(row) || binary.BigEndian.Uint32(row[at:])&^severityMask != term
-	}
-	return !lacks(f.id) || (len(f.parts) > 1 && !slices.ContainsFunc(f.parts, lacks))
+// hasTerm reports whether a report's search terms have a term with at least the given severity.
+func hasTerm(row []byte, term uint32, severity metav1.Severity) bool {
+	at := termBytes * sort.Search(len(row)/termBytes, func(i int) bool {
+		return binary.BigEndian.Uint32(row[termBytes*i:]) >= term|uint32(severity)
+	})
+	return at+termBytes <= len(row) && binary.BigEndian.Uint32(row[at:])&^severityMask == term
 }

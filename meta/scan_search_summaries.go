@@ -51,7 +51,8 @@ func (f summaryFilter) excludesAll(s variantSet) bool {
 
 func (f summaryFilter) matches(variant findingVariant) bool {
 	id, name, _ := variant.split()
-	return metav1.Severity(max(variant.rank, variant.searchRank)) > f.search.filter.severity && f.search.filter.matches(id, name)
+	filter := f.search.filter
+	return metav1.Severity(max(variant.rank, variant.searchRank)) > filter.severity && (filter.matchesID(id) || filter.mayMatchName(name))
 }
 
 // summaryOf returns the complete summary of a repository, which may be outdated, or nil.

@@ -95,7 +95,10 @@ func TestSearchFindsEveryVisibleImage(t *testing.T) {
 		c.finds(root, ImageQuery{Text: "rhsa-2:3", SearchQuery: SearchQuery{Scope: Scope{Project: "library"}}}, "alpine:t=RHSA-2:3: a title")
 		c.finds(root, ImageQuery{Text: "xz", SearchQuery: SearchQuery{Scope: Scope{"c", "c/h*"}}}, "c/hidden:t=CVE-1")
 		c.finds(ann, ImageQuery{Text: "log4j-core"}, "a/app:=CVE-12")
-		c.finds(ann, ImageQuery{Text: "core log4j"}, "")
+		c.finds(ann, ImageQuery{Text: "api log4j"}, "")
+		for _, text := range []string{"pkg:maven/org.apache.logging/log4j-core", "log4*", "log4j-core@*"} {
+			c.finds(ann, ImageQuery{Text: text}, "a/app:=CVE-12")
+		}
 		c.finds(ann, ImageQuery{Text: "glibc", Severity: metav1.Severity_SEVERITY_MEDIUM}, "")
 		c.finds(ann, ImageQuery{Severity: metav1.Severity_SEVERITY_HIGH}, "a/app:=CVE-12 a/app:v1=CVE-1 c/box:t=CVE-1")
 		c.finds(ann, ImageQuery{Unscanned: true}, "c/box:new=")

@@ -91,7 +91,7 @@ func (t Tickets) Exposures(
 		v.cache = nil
 		return exemption != nil
 	}
-	s := imageSearch{Browser: Browser{v: v}, filter: newFindingFilter("", severity)}
+	s := imageSearch{Browser: Browser{v: v}, filter: findingFilter{severity: severity}}
 	all, complete = map[string]*Exposure{}, !v.Restoring(repository)
 	v.scan(prefix, nil, func(k, _ []byte) bool {
 		if err = rest(); err != nil {

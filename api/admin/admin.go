@@ -68,6 +68,8 @@ type Config struct {
 	Anomalies Anomalies
 	// Packages finds packages in images. If nil, PackageService is unimplemented.
 	Packages Packages
+	// PackageAliases lets the vulnerability search find packages by their source packages. It may be nil.
+	PackageAliases PackageAliases
 	// Denials holds the recent denials of each user. If nil, DenialService lists none.
 	Denials Denials
 	// Notifier delivers webhooks. If nil, WebhookService is unimplemented.

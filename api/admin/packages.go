@@ -5,6 +5,7 @@ import (
 	"context"
 
 	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/pkgquery"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 	"github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1/adminv1connect"
 )
@@ -21,6 +22,14 @@ type Packages interface {
 	List(
 		ctx context.Context, v *meta.View, d meta.Digest, req *adminv1.ListPackagesRequest, size int,
 	) (*adminv1.ListPackagesResponse, error)
+}
+
+// PackageAliases provides the names of packages that scan reports lack.
+type PackageAliases interface {
+	// WithAliases calls search once, and returns the coverage of the package lists in the repositories for which covers returns true.
+	WithAliases(
+		ctx context.Context, v *meta.View, covers func(repository string) bool, q pkgquery.Query, search func(meta.PackageAliases) error,
+	) (*adminv1.PackageCoverage, error)
 }
 
 // packageService implements PackageService.
@@ -45,8 +54,11 @@ func (s packageService) SearchPackages(
 		return nil, err
 	}
 	err = viewAsCaller(ctx, s.ledger, "", func(v callerView) (err error) {
-		browser, scope := v.Browse(v.rights), meta.Scope{Project: req.GetProject(), Pattern: req.GetRepositories()}
-		out, err = s.index.Search(ctx, v.View, func(repository string) bool { return browser.Covers(scope, repository) }, req, size)
+		scope := meta.Scope{Project: req.GetProject(), Pattern: req.GetRepositories()}
+		out, err = s.index.Search(ctx, v.View, v.coversFunc(scope), req, size)
+		if out.GetCoverage() != nil {
+			out.Coverage.Access = v.accessTo(scope)
+		}
 		return err
 	})
 	return out, err

@@ -22,13 +22,14 @@ const (
 
 // securityService implements SecurityService. This file has the lists.
 type securityService struct {
-	ledger meta.Ledger
+	ledger  meta.Ledger
+	aliases PackageAliases
 	// thorough has room for the one search that may run for thoroughTimeout. Others get searchTimeout meanwhile.
 	thorough chan struct{}
 }
 
 func newSecurityService(c Config) securityService {
-	return securityService{c.Ledger, make(chan struct{}, 1)}
+	return securityService{c.Ledger, c.PackageAliases, make(chan struct{}, 1)}
 }
 
 // searchRequest is a request for a list across repositories.
@@ -84,7 +85,16 @@ func (s securityService) SearchImages(ctx context.Context, req *adminv1.SearchIm
 	return out, s.search(ctx, req, func(v callerView, q meta.SearchQuery, severity metav1.Severity) error {
 		query := meta.ImageQuery{SearchQuery: q, Text: req.GetSearch(), Severity: severity, Unscanned: req.GetUnscanned()}
 		query.Fixable, query.PulledSince = req.GetFixable(), since
-		page, err := v.Browse(v.rights).Images(query, time.Now().UnixNano())
+		page, lists, err := s.findImages(ctx, v, query)
+		if err != nil {
+			return err
+		}
+		o, err := v.overview(meta.OverviewQuery{Scope: q.Scope, PulledSince: since, OnlyTotals: true}, time.Now().Add(searchTimeout))
+		if err != nil {
+			return err
+		}
+		out.Coverage = o.coverage
+		out.Coverage.Packages = lists
 		for _, image := range page.Items {
 			converted, describeErr := described.imageOf(v.View, image)
 			err = cmp.Or(err, describeErr)
@@ -93,6 +103,29 @@ func (s securityService) SearchImages(ctx context.Context, req *adminv1.SearchIm
 		out.NextPageToken, out.Unfinished = page.Next, page.Unfinished
 		return err
 	})
+}
+
+// findImages returns a page of a search. If the search names a package, it also returns the coverage of the package lists.
+func (s securityService) findImages(
+	ctx context.Context, v callerView, q meta.ImageQuery,
+) (page meta.Page[meta.FoundImage], lists *adminv1.PackageCoverage, err error) {
+	find := func(aliases meta.PackageAliases) (err error) {
+		q.Aliases = aliases
+		page, err = v.Browse(v.rights).Images(q, time.Now().UnixNano())
+		return err
+	}
+	packages, err := v.SearchedPackages(q.Text)
+	switch {
+	case err != nil:
+	case packages == nil || s.aliases == nil:
+		err = find(nil)
+	default:
+		lists, err = s.aliases.WithAliases(ctx, v.View, v.coversFunc(q.Scope), *packages, find)
+	}
+	if lists != nil {
+		lists.Access = v.accessTo(q.Scope)
+	}
+	return page, lists, err
 }
 
 func (s securityService) ListViolations(ctx context.Context, req *adminv1.ListViolationsRequest) (*adminv1.ListViolationsResponse, error) {
@@ -104,6 +137,7 @@ func (s securityService) ListViolations(ctx context.Context, req *adminv1.ListVi
 			return line, matchesVerdictFilter(filter, severity, line)
 		})
 		out.Tags, out.NextPageToken, out.Unfinished = page.Items, page.Next, page.Unfinished
+		out.Access = v.accessTo(q.Scope)
 		return cmp.Or(err, readErr)
 	})
 }

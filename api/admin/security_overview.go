@@ -52,26 +52,22 @@ func checkRanking(name string) error {
 	return nil
 }
 
-func (s overviewService) compute(ctx context.Context, f *adminv1.SecurityFilter, timeout time.Duration) (o *meta.Overview, err error) {
+func (s overviewService) compute(ctx context.Context, f *adminv1.SecurityFilter, timeout time.Duration) (o overview, err error) {
 	severity, severityErr := severityOf(f.GetSeverity())
 	since, daysErr := pulledSince(f.GetPulledDays())
 	if err := cmp.Or(checkProject(f.GetProject()), severityErr, daysErr); err != nil {
-		return nil, err
+		return o, err
 	}
-	began, read := time.Now(), 0
+	deadline := time.Now().Add(timeout)
 	q := meta.OverviewQuery{Scope: meta.Scope{Project: f.GetProject()}, Severity: severity, Fixable: f.GetFixable(), PulledSince: since}
-	q.Spent = func() bool {
-		read++
-		return read > minExamined && time.Since(began) > timeout
-	}
 	select {
 	case s.slots <- struct{}{}:
 		defer func() { <-s.slots }()
 	case <-ctx.Done():
-		return nil, ctx.Err()
+		return o, ctx.Err()
 	}
 	err = viewAsCaller(ctx, s.ledger, "", func(v callerView) (err error) {
-		o, err = v.Browse(v.rights).Overview(q)
+		o, err = v.overview(q, deadline)
 		return err
 	})
 	return o, err
@@ -94,7 +90,7 @@ func (s overviewService) GetSecurityOverview(
 		return nil, err
 	}
 	out := &adminv1.GetSecurityOverviewResponse{
-		Totals: securityTotalsOf(&o.Totals), Incomplete: o.Incomplete,
+		Totals: securityTotalsOf(&o.Totals), Incomplete: o.Incomplete, Coverage: o.coverage,
 		Projects: int64(len(o.Projects)), Vulnerabilities: int64(len(o.Findings)),
 	}
 	if next := int(from) + n; next < rankingLength(o, req.GetRanking()) {
@@ -128,10 +124,10 @@ func (s overviewService) ExportSecurityOverview(
 			return err
 		}
 	}
-	return nil
+	return to.Send(&adminv1.ExportSecurityOverviewResponse{Coverage: o.coverage})
 }
 
-func rankingLength(o *meta.Overview, ranking string) int {
+func rankingLength(o overview, ranking string) int {
 	lengths := map[string]int{rankProjects: len(o.Projects), rankImages: int(o.Totals.Vulnerable), rankVulnerabilities: len(o.Findings)}
 	return lengths[ranking]
 }
@@ -139,7 +135,7 @@ func rankingLength(o *meta.Overview, ranking string) int {
 // page returns n entries of one ranking, or of each if ranking is empty. It opens its own view, so that a slow reader of an
 // export holds none.
 func (s overviewService) page(
-	ctx context.Context, o *meta.Overview, ranking string, from, n int, exporting bool,
+	ctx context.Context, o overview, ranking string, from, n int, exporting bool,
 ) (*adminv1.SecurityRankings, error) {
 	end := func(name string) int {
 		if cmp.Or(ranking, name) != name {

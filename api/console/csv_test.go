@@ -6,6 +6,7 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -20,6 +21,9 @@ func (p testPage) csvColumns(names ...string) (rows []string) {
 		p.t.Fatalf("%s is no CSV download: %v\n%s", p.url, err, p.text())
 	}
 	for _, record := range records[1:] {
+		if record[0] == "" && slices.Contains(records[0], "note") && !slices.Contains(names, "note") {
+			continue // the coverage
+		}
 		var cells []string
 		for _, name := range names {
 			for i, column := range records[0] {

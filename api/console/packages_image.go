@@ -41,7 +41,7 @@ func (c *Console) imagePackages(v *visit) error {
 	}}
 	for _, p := range res.GetPackages() {
 		name := anchor(link(packageSearchPath, "name", p.GetName(), "exact", "on"), plain(p.GetName()))
-		list.add(p.GetName(), []element{name, code(p.GetVersion()), plain(p.GetLicense()), code(p.GetPurl())})
+		list.add(p.GetName(), []element{group{name, sourcePackage(p)}, code(p.GetVersion()), plain(p.GetLicense()), code(p.GetPurl())})
 	}
 	hasPackages := slices.ContainsFunc(res.GetDocuments(), func(d *adminv1.PackageDocument) bool { return d.GetPackages() > 0 })
 	return v.render("packages_image", packagesPage{
@@ -59,7 +59,7 @@ func documentTable(head imageHead, documents []*adminv1.PackageDocument) *table 
 	}}
 	platforms := map[string][]string{} // the document of an index is listed for each platform
 	var distinct []*adminv1.PackageDocument
-	key := func(d *adminv1.PackageDocument) string { return d.GetDigest() + d.GetProblem() }
+	key := func(d *adminv1.PackageDocument) string { return cmp.Or(d.GetDigest(), d.GetImage()) + d.GetProblem() }
 	for _, d := range documents {
 		if platforms[key(d)] == nil {
 			distinct = append(distinct, d)
@@ -74,6 +74,8 @@ func documentTable(head imageHead, documents []*adminv1.PackageDocument) *table 
 			content = badge(warn, tr("packages.none.platform", plain(cmp.Or(d.GetPlatform(), shortDigest(d.GetImage())))))
 		case d.GetProblem() != "":
 			content = group{badge(bad, tr("packages.unreadable")), hint(english(d.GetProblem()))}
+		case d.GetOmission() != "":
+			content = group{content, hint(english(d.GetOmission()))}
 		case d.GetPending():
 			content = badge(info, tr("packages.pending"))
 		}
@@ -96,8 +98,9 @@ func (c *Console) exportImagePackages(v *visit) error {
 			for _, p := range res.GetPackages() {
 				row(packageRecord(p, "")...)
 			}
+			unread = unread || len(res.GetDocuments()) == 0
 			for _, d := range res.GetDocuments() {
-				unread = unread || d.GetPending() || d.GetProblem() != ""
+				unread = unread || d.GetPending() || d.GetProblem() != "" || d.GetOmission() != ""
 			}
 			req.Reference = res.GetDigest() // a tag may move
 			return res.GetNextPageToken(), err
@@ -115,7 +118,7 @@ func (c *Console) downloadSBOM(v *visit) error {
 	res, err := invoke(v, c.api.Package.ListPackages,
 		&adminv1.ListPackagesRequest{Repository: req.GetRepository(), Reference: req.GetReference(), PageSize: 1})
 	i := slices.IndexFunc(res.GetDocuments(), func(d *adminv1.PackageDocument) bool { return d.GetDigest() == req.GetDocument() })
-	if i < 0 {
+	if i < 0 || req.GetDocument() == "" { // a scan report has no digest
 		return cmp.Or(err, newConsoleError(http.StatusNotFound, "packages.none.document"))
 	}
 	return v.sendFile(res.GetDocuments()[i].GetFileName(), "application/octet-stream", func(out *bufio.Writer) error {

@@ -4,6 +4,8 @@ import (
 	"slices"
 	"strings"
 
+	"google.golang.org/protobuf/proto"
+
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 )
 
@@ -52,9 +54,13 @@ func (c *Console) packageSearchPage(v *visit, _ place) (*page, error) {
 		list.Empty = "security.unfinished"
 	case req.GetPageToken() != "":
 		list.Empty = "security.none.more"
+	case coverage.GetImages() == coverage.GetUnlisted():
+		list.Empty = "security.none.searched"
 	}
 	export := action{Key: "security.export", ID: "export", Href: linkWith(packageExportPath, v.r.URL.Query(), []string{"page", ""})}
-	p.Body = append(p.Body, indexingNote(coverage.GetIndexing(), coverage.GetProblem()), coverageNote(req, coverage),
+	unlisted := when(coverage.GetUnlisted() > 0 && !req.GetUnlisted(),
+		anchor(link(packageSearchPath, "unlisted", "1", "project", req.GetProject()), tr("packages.show_unlisted")))
+	p.Body = append(p.Body, packageCoverage(v, coverage).note(english(coverage.GetProblem()), unlisted),
 		section{Title: tr(list.Key), Actions: []action{export}, Body: []element{list}})
 	return p, nil
 }
@@ -63,15 +69,8 @@ func indexingNote(indexing bool, problem string) element {
 	return when(indexing || problem != "", note(warn, group{tr("packages.indexing"), english(problem)}))
 }
 
-// coverageNote says how many images a search cannot find.
-func coverageNote(req *adminv1.SearchPackagesRequest, c *adminv1.PackageCoverage) element {
-	show := anchor(link(packageSearchPath, "unlisted", "1", "project", req.GetProject()), tr("packages.show_unlisted"))
-	return note(info, group{
-		tr("packages.coverage", number(c.GetUnlisted()), number(c.GetImages())),
-		when(c.GetUnlisted() > 0, tr("packages.not_searched")),
-		when(c.GetPartial() > 0, tr("packages.partial", number(c.GetPartial()))),
-		when(c.GetUnlisted() > 0 && !req.GetUnlisted(), show),
-	})
+func sourcePackage(p *adminv1.Package) element {
+	return when(p.GetSource() != "", muted(plain("("+p.GetSource()+")")))
 }
 
 func packageImageTable(images []*adminv1.PackageImage, unlisted bool) *table {
@@ -84,7 +83,7 @@ func packageImageTable(images []*adminv1.PackageImage, unlisted bool) *table {
 	for _, image := range images {
 		name, tags := imageCells(image, repositoryName.PackagesURL)
 		lines := each(image.GetPackages(), func(p *adminv1.Package) element {
-			return group{plain(p.GetName()), code(p.GetVersion()), muted(plain(p.GetLicense()))}
+			return group{plain(p.GetName()), sourcePackage(p), code(p.GetVersion()), muted(plain(p.GetLicense()))}
 		})
 		found := group{collapsed(lines, findingsInRow), when(image.GetMore(), hint(tr("packages.more")))}
 		list.add(image.GetRepository(), []element{name, tags, ago(image.GetLastPull()), found}[:len(list.Columns)])
@@ -98,34 +97,21 @@ func packageRecord(p *adminv1.Package, more ...string) []string {
 	return append([]string{p.GetName(), p.GetVersion(), p.GetLicense(), p.GetPurl()}, more...)
 }
 
-// exportPackageSearch responds with all results as CSV. Its last rows state what the search could not cover, if anything.
+// exportPackageSearch responds with all results as CSV.
 func (c *Console) exportPackageSearch(v *visit) error {
 	req := packageQuery(v)
-	header := slices.Concat(imageHeader, packageHeader, []string{"note"})
-	return v.sendCSV("packages", header, func(row csvRow) error {
-		var coverage *adminv1.PackageCoverage
-		indexing := false
+	return v.sendCoveredCSV("packages", slices.Concat(imageHeader, packageHeader), func(row csvRow) (*coverage, error) {
+		covered := &adminv1.PackageCoverage{}
 		err := eachPage(func(token string) (string, error) {
 			req.PageSize, req.PageToken = exportRows, token
 			res, err := invoke(v, c.api.Package.SearchPackages, req)
-			coverage = res.GetCoverage()
-			indexing = indexing || coverage.GetIndexing()
+			proto.Merge(covered, res.GetCoverage()) // keeps a gap of any page
 			for _, image := range res.GetImages() {
 				writePackageImage(v, row, image)
 			}
 			return res.GetNextPageToken(), err
 		})
-		noteRow := func(text string) { row(append(make([]string, len(header)-1), text)...) }
-		if coverage.GetUnlisted() > 0 && !req.GetUnlisted() {
-			noteRow(v.text("packages.coverage", csvNumber(coverage.GetUnlisted()), csvNumber(coverage.GetImages())))
-		}
-		if coverage.GetPartial() > 0 {
-			noteRow(v.text("packages.partial", csvNumber(coverage.GetPartial())))
-		}
-		if indexing {
-			noteRow(v.text("packages.indexing"))
-		}
-		return err
+		return packageCoverage(v, covered), err
 	})
 }
 

@@ -49,10 +49,10 @@ func (unfinishedIndex) List(
 func TestPackageSearchSaysWhatItHasNotCovered(t *testing.T) {
 	s := newImageFixture(t)
 	p := s.get(packageSearchPath + "?name=absent")
-	p.has("This node is still indexing", "Images without a package list: 2 of 7")
+	p.has("This node is still indexing", "Images without a package list: 2.")
 	p.lacks("No package list has a match")
 	s.click(s.get(packageSearchPath+"?name=pad"), "Export CSV").exports("package note",
-		"'@scope/pad|, |Images without a package list: 2 of 7., |This node is still indexing packages. Results may be incomplete.")
+		"'@scope/pad|, |Images searched: 5 of 7., |Images without a package list: 2., |This node is still indexing packages. Results may be incomplete.")
 	s.get(packageSearchPath + "?name=pad&project=a/b").wantStatus(http.StatusBadRequest).has("Name or package URL")
 }
 

@@ -178,20 +178,23 @@ func (l securityList) lists() ([]element, error) {
 	switch {
 	case l.show == showViolations:
 		res, err := l.violations(rankingRows, token, thorough)
-		return []element{card(violationTable(res.GetTags()), res, nil)}, err
+		return []element{accessCoverage(l.visit, res.GetAccess()).note(), card(violationTable(res.GetTags()), res, nil)}, err
 	case l.show == showUnscanned:
 		res, err := l.images(rankingRows, token, thorough)
-		return []element{card(unscannedTable(res.GetImages()), res, nil)}, err
+		list := unscannedTable(res.GetImages())
+		list.Empty = emptyScanList(res.GetCoverage(), list.Empty)
+		return []element{scanCoverage(l.visit, res.GetCoverage()).note(), card(list, res, nil)}, err
 	case l.search != "":
 		res, err := l.images(rankingRows, token, thorough)
 		list := l.imageTable("security.images", res.GetImages())
-		list.Empty = "security.none.matches"
+		list.Empty = emptyScanList(res.GetCoverage(), "security.none.matches")
 		help := tr("security.coverage", anchor(l.link("show", showUnscanned), tr("security.coverage_link")))
 		packages := anchor(link(packageSearchPath, "name", l.search, "project", l.filter.GetProject()), tr("security.all_packages"))
-		if !strings.HasPrefix(strings.ToUpper(l.search), "CVE") {
+		if res.GetCoverage().GetPackages() != nil {
 			help = group{help, plain("·"), packages}
 		}
-		return []element{searchedVulnerability(l.search, res.GetImages()), card(list, res, help)}, err
+		covered := scanCoverage(l.visit, res.GetCoverage()).note()
+		return []element{covered, searchedVulnerability(l.search, res.GetImages()), card(list, res, help)}, err
 	}
 	var (
 		parts         sync.WaitGroup

@@ -6,6 +6,8 @@ import (
 	"strconv"
 	"strings"
 
+	"google.golang.org/protobuf/proto"
+
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 )
 
@@ -75,8 +77,10 @@ func (l securityList) exportRanking(ranking string) error {
 		showProjects:        slices.Concat([]string{"project", "images", "vulnerable_images", "unscanned_images"}, severityHeader),
 		showVulnerabilities: {"id", "severity", "cvss", "package", "images", "images_with_fix", "description"},
 	}[ranking]
-	return l.sendCSV("security-"+ranking, header, func(row csvRow) error {
+	return l.sendCoveredCSV("security-"+ranking, header, func(row csvRow) (*coverage, error) {
+		var covered *adminv1.ScanCoverage
 		write := func(res *adminv1.ExportSecurityOverviewResponse) bool {
+			covered = res.GetCoverage()
 			for _, image := range res.GetRankings().GetImages() {
 				row(imageRecord(image, withSeverities(image.GetFindings())...)...)
 			}
@@ -92,20 +96,24 @@ func (l securityList) exportRanking(ranking string) error {
 			return true
 		}
 		req := &adminv1.ExportSecurityOverviewRequest{Filter: l.filter, Ranking: ranking}
-		return invokeStream(l.visit, l.console.api.Overview.ExportSecurityOverview, req, write)
+		err := invokeStream(l.visit, l.console.api.Overview.ExportSecurityOverview, req, write)
+		return scanCoverage(l.visit, covered), err
 	})
 }
 
 // exportImages exports a search. Each row that write adds for an image starts with the cells for imageHeader.
 func (l securityList) exportImages(name string, header []string, write func(csvRow, *adminv1.ScannedImage)) error {
-	return l.sendCSV(name, slices.Concat(imageHeader, header), func(row csvRow) error {
-		return eachPage(func(token string) (string, error) {
+	return l.sendCoveredCSV(name, slices.Concat(imageHeader, header), func(row csvRow) (*coverage, error) {
+		covered := &adminv1.ScanCoverage{}
+		err := eachPage(func(token string) (string, error) {
 			res, err := l.images(exportRows, token, true)
+			proto.Merge(covered, res.GetCoverage()) // keeps a gap of any page
 			for _, image := range res.GetImages() {
 				write(func(cells ...string) { row(imageRecord(image, cells...)...) }, image)
 			}
 			return res.GetNextPageToken(), err
 		})
+		return scanCoverage(l.visit, covered), err
 	})
 }
 
@@ -121,9 +129,11 @@ func (l securityList) exportMatches() error {
 
 func (l securityList) exportViolations() error {
 	header := []string{"repository", "tag", "digest", "rule", "blocks_pulls", "reason"}
-	return l.sendCSV("policy-violations", header, func(row csvRow) error {
-		return eachPage(func(token string) (string, error) {
+	return l.sendCoveredCSV("policy-violations", header, func(row csvRow) (*coverage, error) {
+		var access string
+		err := eachPage(func(token string) (string, error) {
 			res, err := l.violations(exportRows, token, true)
+			access = res.GetAccess()
 			for _, tag := range res.GetTags() {
 				for _, r := range tag.GetRulings() {
 					if r.GetStanding() == "unmet" {
@@ -134,5 +144,6 @@ func (l securityList) exportViolations() error {
 			}
 			return res.GetNextPageToken(), err
 		})
+		return accessCoverage(l.visit, access), err
 	})
 }

@@ -22,12 +22,15 @@ func (l securityList) overview() ([]element, error) {
 	if err != nil {
 		return nil, err
 	}
-	incomplete := when(res.GetIncomplete(), note(warn, tr("security.incomplete")))
-	body := []element{incomplete, l.totals(res.GetTotals()), hint(tr("security.counting"))}
+	body := []element{scanCoverage(l.visit, res.GetCoverage()).note()}
+	if res.GetTotals().GetImages() > 0 { // zeros would look like a clean registry
+		body = append(body, l.totals(res.GetTotals()), hint(tr("security.counting")))
+	}
 	add := func(ranking string, total int64, list *table) {
 		if l.show != "" && l.show != ranking {
 			return
 		}
+		list.Empty = emptyScanList(res.GetCoverage(), list.Empty)
 		if res.GetIncomplete() || l.query("page") != "" {
 			list.Empty = ""
 		}

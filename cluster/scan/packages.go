@@ -21,10 +21,11 @@ import (
 
 // trivyPackage is an entry of the list that Trivy prints with --list-all-pkgs.
 type trivyPackage struct {
-	Name, Version, Release string
-	Epoch                  int
-	Identifier             struct{ PURL string }
-	Licenses               []string
+	Name, Version, Release          string
+	Epoch                           int
+	SrcName, SrcVersion, SrcRelease string
+	Identifier                      struct{ PURL string }
+	Licenses                        []string
 }
 
 // isValid accepts a package without a name, such as the main module of some Go programs, because it must not fail the scan.
@@ -42,6 +43,18 @@ func (p trivyPackage) fullVersion() string {
 	return version
 }
 
+// sourceProperties names the source package as Trivy's own CycloneDX documents do. It returns nil if there is none.
+func (p trivyPackage) sourceProperties() *[]cdx.Property {
+	if p.SrcName == "" {
+		return nil
+	}
+	return &[]cdx.Property{
+		{Name: "aquasecurity:trivy:SrcName", Value: p.SrcName},
+		{Name: "aquasecurity:trivy:SrcVersion", Value: p.SrcVersion},
+		{Name: "aquasecurity:trivy:SrcRelease", Value: p.SrcRelease},
+	}
+}
+
 func comparePackages(a, b trivyPackage) int {
 	return cmp.Or(strings.Compare(a.Name, b.Name), strings.Compare(a.fullVersion(), b.fullVersion()),
 		strings.Compare(a.Identifier.PURL, b.Identifier.PURL), slices.Compare(a.Licenses, b.Licenses))
@@ -57,6 +70,7 @@ func encodePackages(all []trivyPackage) ([]byte, error) {
 			continue
 		}
 		c := cdx.Component{Type: cdx.ComponentTypeLibrary, Name: p.Name, Version: p.fullVersion(), PackageURL: p.Identifier.PURL}
+		c.Properties = p.sourceProperties()
 		var licenses cdx.Licenses
 		for _, name := range p.Licenses {
 			licenses = append(licenses, cdx.LicenseChoice{License: &cdx.License{Name: name}})

@@ -167,3 +167,12 @@ func TestOverviewIsIncompleteUntilItIsPrepared(t *testing.T) {
 		})
 	})
 }
+
+func TestAPackageListNamesSourcePackages(t *testing.T) {
+	var p trivyPackage
+	err := decode([]byte(`{"Name":"libssl3","SrcName":"openssl"}`), &p)
+	list, encodeErr := encodePackages([]trivyPackage{p})
+	if err := errors.Join(err, encodeErr); err != nil || !strings.Contains(string(list), `:SrcName","value":"openssl"`) {
+		t.Errorf("got %s and %v", list, err)
+	}
+}

@@ -27,8 +27,9 @@ func newPackageSearch(a *app) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "search [NAME|PURL]", Short: "Find every image with a package or a license",
 		Long: "Find the images, tagged or not, that contain a package, whether or not it has a vulnerability. NAME is matched by\n" +
-			"words, so log4j finds org.apache.logging.log4j:log4j-core. Case is ignored, and * matches any text.\n\n" +
-			"Only images with an SBOM or a package list from Trivy can be found. Use --unlisted to list the others.",
+			"words, so log4j finds org.apache.logging.log4j:log4j-core. Case is ignored, and * matches any text.\n" +
+			"The name of a source package finds the packages that are built from it: openssl finds libssl3.\n\n" +
+			"Only images with an SBOM or a package list from Trivy are fully searched. Use --unlisted to list the others.",
 		Example: "  pontoon package search log4j --version '2.14.*'\n  pontoon package search pkg:npm/axios@1.6.0\n" +
 			"  pontoon package search --license 'AGPL-*' --project team\n  pontoon package search --unlisted",
 		Args: rangeArgs(0, 1), PreRunE: nonEmptyFlags("version", "license", "project", "repositories"),
@@ -43,7 +44,7 @@ func newPackageSearch(a *app) *cobra.Command {
 				return err
 			}
 			err = a.show(all, func(w io.Writer) { a.writePackageImages(w, all.GetImages(), req.GetUnlisted()) })
-			writeCoverage(cmd.ErrOrStderr(), all, req.GetUnlisted())
+			writePackageCoverage(cmd.ErrOrStderr(), all, req.GetUnlisted())
 			return err
 		},
 	}
@@ -76,7 +77,7 @@ func (a *app) writePackageImages(w io.Writer, images []*adminv1.PackageImage, un
 			row()
 		}
 		for _, p := range image.GetPackages() {
-			row(reportText(p.GetName()), reportText(p.GetVersion()), reportText(p.GetLicense()))
+			row(packageName(p), reportText(p.GetVersion()), reportText(p.GetLicense()))
 		}
 		if image.GetMore() {
 			row("(and more)", "-", "-")
@@ -85,27 +86,11 @@ func (a *app) writePackageImages(w io.Writer, images []*adminv1.PackageImage, un
 	a.writeTable(w, header, rows)
 }
 
-// writeCoverage says how many images a search could not examine.
-func writeCoverage(w io.Writer, res *adminv1.SearchPackagesResponse, unlisted bool) {
-	c := res.GetCoverage()
-	summary := fmt.Sprintf("images: %d found, %d in total, %d without a package list", len(res.GetImages()), c.GetImages(), c.GetUnlisted())
-	if c.GetUnlisted() > 0 && !unlisted {
-		summary += "; see `pontoon package search --unlisted`"
+func packageName(p *adminv1.Package) string {
+	if p.GetSource() == "" {
+		return reportText(p.GetName())
 	}
-	verb.Say(w, "%s", summary)
-	if c.GetImages() == 0 && !c.GetIndexing() {
-		verb.Say(w, "warning: no image was searched: check the project or repository names, and that you may pull from them")
-	}
-	if c.GetPartial() > 0 {
-		verb.Say(w, "warning: images for which only some SBOMs could be read: %d", c.GetPartial())
-	}
-	warnIfIndexing(w, c.GetIndexing(), c.GetProblem())
-}
-
-func warnIfIndexing(w io.Writer, indexing bool, problem string) {
-	if indexing {
-		verb.Say(w, "warning: the node is still indexing, so the result may be incomplete: %s", cmp.Or(problem, "try again soon"))
-	}
+	return reportText(fmt.Sprintf("%s (%s)", p.GetName(), p.GetSource()))
 }
 
 func newPackageList(a *app) *cobra.Command {
@@ -137,7 +122,7 @@ func newPackageList(a *app) *cobra.Command {
 				var rows [][]string
 				for _, p := range all.GetPackages() {
 					rows = append(rows, []string{
-						reportText(p.GetName()), reportText(p.GetVersion()), reportText(p.GetPurl()), reportText(p.GetLicense()),
+						packageName(p), reportText(p.GetVersion()), reportText(p.GetPurl()), reportText(p.GetLicense()),
 					})
 				}
 				a.writeTable(w, "PACKAGE\tVERSION\tPURL\tLICENSE", rows)
@@ -153,8 +138,8 @@ func warnAboutDocuments(w io.Writer, res *adminv1.ListPackagesResponse) {
 		verb.Say(w, "warning: the image has no package list: attach an SBOM, or scan it with Trivy")
 	}
 	for _, d := range res.GetDocuments() {
-		if d.GetProblem() != "" {
-			verb.Say(w, "warning: %s: %s", strings.TrimSpace("SBOM "+d.GetDigest()), reportText(d.GetProblem()))
+		if problem := cmp.Or(d.GetProblem(), d.GetOmission()); problem != "" {
+			verb.Say(w, "warning: %s: %s", strings.TrimSpace("SBOM "+d.GetDigest()), reportText(problem))
 		}
 	}
 	warnIfIndexing(w, res.GetIndexing(), res.GetProblem())

@@ -24,7 +24,7 @@ func (c *imageCounts) add(row []byte, n int64) {
 		return
 	}
 	c.images += n
-	if len(row) == 1 {
+	if row[0]&imageListed == 0 {
 		c.unlisted += n
 	} else if row[0]&imagePartial != 0 {
 		c.partial += n

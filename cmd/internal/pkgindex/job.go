@@ -248,7 +248,15 @@ func (j *job) open() error {
 		if err != nil {
 			return j.discard(err)
 		}
-		if err := newWriter(db, j.cfg.CheckSpace).err; err != nil { // requests must not read another format
+		err = newWriter(db, j.cfg.CheckSpace).err
+		if errors.Is(err, errOtherFormat) { // the comparison after a start fills the new index
+			j.cfg.Log.Info("rebuilding the package index for this release", "directory", j.cfg.Dir)
+			if err := errors.Join(db.Close(), j.fs.RemoveAll(j.cfg.Dir)); err != nil {
+				return err
+			}
+			return j.open()
+		}
+		if err != nil {
 			return j.discard(errors.Join(err, db.Close()))
 		}
 		j.mu.Lock()

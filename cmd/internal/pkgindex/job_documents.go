@@ -37,20 +37,29 @@ func (j *job) update(ctx context.Context, names []meta.ManifestName) error {
 	}
 	names = sortedNames(slices.Clone(names))
 	images, unread := map[meta.ManifestName][]meta.PackageSource{}, map[meta.Digest]*metav1.Blob{}
+	added := map[meta.Digest]bool{}
 	for _, name := range names {
-		err := j.view(ctx, func(v *meta.View) error {
-			sources, isImage, err := v.PackageSources(name)
-			if isImage {
-				images[name] = sources
-			}
+		var found imageSources
+		err := j.view(ctx, func(v *meta.View) (err error) {
+			found, err = sourcesOf(v, name)
 			return err
 		})
 		if err := cmp.Or(err, j.rest(ctx)); err != nil {
 			return err
 		}
+		if found.isImage {
+			images[name] = found.all
+		}
 		for _, source := range images[name] {
-			if source.Blob != nil && j.w.document(source).id == 0 {
+			switch {
+			case added[source.Digest] || j.w.document(source).id != 0:
+			case source.Blob != nil:
 				unread[source.Digest] = source.Blob
+			case source.Place == placeReport:
+				added[source.Digest] = true
+				if err := j.w.addDocument(ctx, source.Digest, sbom.Document{Packages: found.reported}, ""); err != nil {
+					return err
+				}
 			}
 		}
 	}

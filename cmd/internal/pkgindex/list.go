@@ -11,6 +11,7 @@ import (
 
 	"github.com/pontoon-registry/pontoon/cmd/internal/sbom"
 	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/pkgquery"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 )
 
@@ -24,7 +25,7 @@ func (x *Index) List(
 		return nil, invalidToken(req.GetPageToken())
 	}
 	platforms, err := v.Platforms(req.GetRepository(), d)
-	if err := cmp.Or(err, checkText("search", req.GetSearch())); err != nil {
+	if err := cmp.Or(err, refusal(pkgquery.CheckText("search", req.GetSearch()))); err != nil {
 		return nil, err
 	}
 	out, text := &adminv1.ListPackagesResponse{Digest: d.String()}, strings.ToLower(strings.TrimSpace(req.GetSearch()))
@@ -41,7 +42,7 @@ func (x *Index) List(
 			out.Documents = nil // no platform has a list
 		}
 		packages, more := r.firstPackages(ids, size, func(p sbom.Package) bool {
-			return sbom.Compare(p, after) > 0 && strings.Contains(strings.ToLower(p.Name+"\n"+p.PURL+"\n"+p.License), text)
+			return sbom.Compare(p, after) > 0 && strings.Contains(strings.ToLower(p.Name+"\n"+p.Source+"\n"+p.PURL+"\n"+p.License), text)
 		})
 		out.Packages = messagesOf(packages)
 		if more {
@@ -63,24 +64,38 @@ func (x *Index) List(
 // an entry with only a problem, so that the list of a multi-platform image does not look complete.
 func (r *reader) documentsOf(v *meta.View, image meta.ManifestName, ids *idSet) (out []*adminv1.PackageDocument, _ error) {
 	platform := v.DescribeImage(image.Repository, image.Digest).Platform
-	sources, isImage, err := v.PackageSources(image)
-	if isImage && len(sources) == 0 {
+	sources, err := sourcesOf(v, image)
+	if sources.isImage && len(sources.all) == 0 {
 		problem := "the platform " + cmp.Or(platform, image.Digest.String()) + " has no package list"
 		return []*adminv1.PackageDocument{{Image: image.Digest.String(), Platform: platform, Problem: problem}}, err
 	}
-	for _, source := range sources {
+	isComplete := slices.ContainsFunc(sources.all, func(s meta.PackageSource) bool { return r.document(s).extent == sbom.Complete })
+	for _, source := range sources.all {
 		d := r.document(source)
 		r.eachPackage(d.id, ids.add)
-		if d.id == 0 && source.Blob == nil {
-			d.problem = cmp.Or(d.problem, "the document is missing from the store: push it again, or scan the image again")
+		digest, omission := "", "a scan report names only the vulnerable packages"
+		if source.Place != placeReport {
+			digest, omission = source.Digest.String(), omissions[d.extent]
+			if d.id == 0 && source.Blob == nil {
+				d.problem = cmp.Or(d.problem, "the document is missing from the store: push it again, or scan the image again")
+			}
+		}
+		if isComplete || d.id == 0 || d.problem != "" {
+			omission = ""
 		}
 		out = append(out, &adminv1.PackageDocument{
-			Digest: source.Digest.String(), Size: source.Blob.GetSize(), MediaType: source.MediaType, Source: source.Place,
-			Format: d.format, Image: image.Digest.String(), Platform: platform, Packages: int32(d.packages),
+			Digest: digest, Size: source.Blob.GetSize(), MediaType: source.MediaType, Source: source.Place,
+			Format: d.format, Image: image.Digest.String(), Platform: platform, Packages: int32(d.packages), Omission: omission,
 			Problem: d.problem, Pending: d.id == 0 && d.problem == "", FileName: fileName(source, d.format),
 		})
 	}
 	return out, err
+}
+
+var omissions = map[sbom.Extent]string{
+	sbom.NoContents:     "the document does not list the contents of the image: attach an SBOM of the image, or scan it with Trivy",
+	sbom.WithoutBase:    "the document may lack the packages of the base image: attach an SBOM of the whole image",
+	sbom.WithoutSources: "the list names no source packages: scan the image again",
 }
 
 // fileName returns "" for a source that cannot be downloaded.
@@ -101,26 +116,41 @@ func fileName(source meta.PackageSource, format string) string {
 
 // firstPackages returns the first n packages by name among those that keep accepts, and whether there are more.
 func (r *reader) firstPackages(ids idSet, n int, keep func(sbom.Package) bool) (first []sbom.Package, more bool) {
-	r.iterate([]byte{rowPackage}, func(it *pebble.Iterator) {
-		for id := range ids.all() {
-			if !it.SeekGE(idKey(rowPackage, id)) {
-				return
-			}
-			if p := decodePackage(string(it.Value())); keep(p) {
-				i, _ := slices.BinarySearchFunc(first, p, sbom.Compare)
-				first = slices.Insert(first, i, p)
-			}
-			if len(first) > n {
-				first, more = first[:n], true
-			}
+	r.readPackages(ids, func(p sbom.Package) {
+		if keep(p) {
+			i, _ := slices.BinarySearchFunc(first, p, sbom.Compare)
+			first = slices.Insert(first, i, p)
+		}
+		if len(first) > n {
+			first, more = first[:n], true
 		}
 	})
 	return first, more
 }
 
+func (r *reader) readPackages(ids idSet, fn func(sbom.Package)) {
+	r.iterate([]byte{rowPackage}, func(it *pebble.Iterator) {
+		for id := range ids.all() {
+			if !it.SeekGE(idKey(rowPackage, id)) {
+				return
+			}
+			fn(decodePackage(string(it.Value())))
+		}
+	})
+}
+
+// messagesOf converts sorted packages. It omits a package if the next one only adds details.
 func messagesOf(packages []sbom.Package) (out []*adminv1.Package) {
-	for _, p := range packages {
-		out = append(out, &adminv1.Package{Name: p.Name, Version: p.Version, Purl: p.PURL, License: p.License})
+	for i, p := range packages {
+		if i+1 == len(packages) || !addsDetails(packages[i+1], p) {
+			out = append(out, &adminv1.Package{Name: p.Name, Version: p.Version, Purl: p.PURL, License: p.License, Source: p.Source})
+		}
 	}
 	return out
+}
+
+func addsDetails(next, p sbom.Package) bool {
+	keeps := func(next, text string) bool { return text == "" || text == next }
+	return next.Name == p.Name && next.Version == p.Version &&
+		keeps(next.PURL, p.PURL) && keeps(next.License, p.License) && keeps(next.Source, p.Source)
 }

@@ -14,7 +14,7 @@ import (
 )
 
 // format must change with the rows, the terms or the results of sbom.Parse. An index in another format is rebuilt.
-const format = 2
+const format = 3
 
 // Packages and documents have sequential IDs, which are never reused. A search goes from terms to packages, from packages to
 // documents, and from documents to images. Numbers are big-endian in keys, and varints in values.
@@ -42,12 +42,14 @@ const (
 
 // The flags of an image.
 const (
-	// imagePartial is set if a source cannot be used.
+	// imagePartial is set if a source cannot be used, or none is complete.
 	imagePartial byte = 1 << iota
 	// imageUnread is set if reading a source failed.
 	imageUnread
 	// imageLost is set if the metadata records a source as lost.
 	imageLost
+	// imageListed is set if a source lists the contents of the image.
+	imageListed
 )
 
 func idKey(row byte, id uint32) []byte { return binary.BigEndian.AppendUint32([]byte{row}, id) }
@@ -83,11 +85,12 @@ func hashKey(encoded string) []byte {
 func bucketOf(p sbom.Package) uint32 { return crc32.ChecksumIEEE([]byte(p.Name)) % buckets }
 
 func encodePackage(p sbom.Package) string {
-	return p.Name + "\x00" + p.Version + "\x00" + p.PURL + "\x00" + p.License
+	aliases := strings.TrimRight("\x00"+p.Source+"\x00"+p.SourceVersion+"\x00"+p.OtherURLs, "\x00")
+	return p.Name + "\x00" + p.Version + "\x00" + p.PURL + "\x00" + p.License + aliases
 }
 
 func decodePackage(encoded string) (p sbom.Package) {
-	for _, field := range []*string{&p.Name, &p.Version, &p.PURL, &p.License} {
+	for _, field := range []*string{&p.Name, &p.Version, &p.PURL, &p.License, &p.Source, &p.SourceVersion, &p.OtherURLs} {
 		*field, encoded, _ = strings.Cut(encoded, "\x00")
 	}
 	return p
@@ -129,11 +132,12 @@ func eachPair(b []byte, fn func(first, second uint32)) {
 // document is the result of reading a blob. Its id is 0 if the blob has not been read.
 type document struct {
 	id, packages    uint32
+	extent          sbom.Extent
 	format, problem string
 }
 
 func (d document) encode() []byte {
-	return append(appendNumbers(nil, d.id, d.packages), d.format+"\x00"+d.problem...)
+	return append(appendNumbers(nil, d.id, d.packages, uint32(d.extent)), d.format+"\x00"+d.problem...)
 }
 
 // document returns the document of a source, or only its problem if the image may not use it.
@@ -144,6 +148,14 @@ func (r *reader) document(source meta.PackageSource) (d document) {
 	b := r.get(documentKey(source.Digest))
 	d.id, b = cutNumber(b)
 	d.packages, b = cutNumber(b)
+	extent, b := cutNumber(b)
+	d.extent = sbom.Extent(extent)
+	if d.extent == sbom.WithoutSources && source.Place != "scanner" { // only Trivy names a source that equals its package
+		d.extent = sbom.Complete
+	}
+	if source.Unassessed {
+		d.extent = min(d.extent, sbom.WithoutBase)
+	}
 	d.format, d.problem, _ = strings.Cut(string(b), "\x00")
 	return d
 }
@@ -168,6 +180,13 @@ func (s *idSet) add(id uint32) {
 }
 
 func (s idSet) has(id uint32) bool { return int(id/64) < len(s) && s[id/64]&(1<<(id%64)) != 0 }
+
+func (s idSet) count() (n int) {
+	for _, word := range s {
+		n += bits.OnesCount64(word)
+	}
+	return n
+}
 
 // all returns the IDs in ascending order.
 func (s idSet) all() iter.Seq[uint32] {

@@ -14,14 +14,13 @@ import (
 
 	"github.com/pontoon-registry/pontoon/cmd/internal/sbom"
 	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/field"
+	"github.com/pontoon-registry/pontoon/meta/pkgquery"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
 const (
-	// directLookups is the number of documents whose packages are checked one by one. That is enough for a common package or
-	// a small scope. The search then reads the postings, which is cheap for a rare package.
-	directLookups = 300
 	// maxMatches limits the packages of one image in a result.
 	maxMatches = 20
 	// maxPageBytes ends a page early.
@@ -30,14 +29,9 @@ const (
 
 // search is the state of one call of Index.Search.
 type search struct {
-	*reader
+	*selection
 	v        *meta.View
 	unlisted bool
-	// packages match the search, and buckets hold their postings.
-	packages, buckets idSet
-	// documents contain one of the packages. It is set once lookups exceeds directLookups.
-	documents idSet
-	lookups   int
 	// matches is a buffer for the packages of one image.
 	matches idSet
 	// after is the key after which the page starts, and size and bytes are the room that it has left.
@@ -50,13 +44,12 @@ type search struct {
 func (x *Index) Search(
 	ctx context.Context, v *meta.View, covers func(repository string) bool, req *adminv1.SearchPackagesRequest, size int,
 ) (*adminv1.SearchPackagesResponse, error) {
-	patterns, err := patternsOf(req)
+	q, err := queryOf(req)
 	if err != nil {
 		return nil, err
 	}
-	coverage := &adminv1.PackageCoverage{}
 	s := search{v: v, unlisted: req.GetUnlisted(), size: size, bytes: maxPageBytes}
-	s.out = &adminv1.SearchPackagesResponse{Coverage: coverage}
+	s.out = &adminv1.SearchPackagesResponse{}
 	if token := req.GetPageToken(); token != "" {
 		repository, digest, _ := strings.Cut(token, "@")
 		d, err := meta.ParseDigest(digest)
@@ -65,72 +58,90 @@ func (x *Index) Search(
 		}
 		s.after = imageKey(rowImage, meta.ManifestName{Repository: repository, Digest: d})
 	}
-	state, err := x.read(ctx, v, func(r *reader) error {
-		s.reader = r
-		s.findPackages(ctx, patterns)
+	s.out.Coverage, err = x.query(ctx, v, covers, q, func(found *selection) error {
+		s.selection = found
 		return s.walk(ctx, covers)
 	})
-	coverage.Problem = cmp.Or(state.problem, coverage.GetProblem())
-	coverage.Indexing = state.indexing || coverage.GetProblem() != ""
 	return s.out, err
 }
 
-func invalidToken(token string) error {
-	return invalid("page_token", "got %.80q, expected a token from this list: start at the first page", token)
-}
-
-// findPackages sets the packages that match all patterns.
-func (s *search) findPackages(ctx context.Context, patterns []pattern) {
-	for i, p := range patterns {
-		earlier := s.packages
-		s.packages, s.buckets = nil, nil
-		add := func(id, bucket uint32) {
-			if i == 0 || earlier.has(id) {
-				s.packages.add(id)
-				s.buckets.add(bucket)
-			}
-		}
-		s.scan(p.keyPrefix(), func(key, value []byte) bool {
-			if p.matches(termOfKey(key)) {
-				eachPair(value, add)
-			}
-			return ctx.Err() == nil
-		})
-		if s.packages == nil {
-			return
-		}
+// queryOf validates a search. It returns no clauses for a request for unlisted images.
+func queryOf(req *adminv1.SearchPackagesRequest) (pkgquery.Query, error) {
+	s := pkgquery.Search{Name: req.GetName(), Version: req.GetVersion(), PURL: req.GetPurl(), License: req.GetLicense()}
+	s.Exact = req.GetExact()
+	if !req.GetUnlisted() {
+		q, err := pkgquery.Parse(s)
+		return q, refusal(err)
 	}
+	if strings.TrimSpace(s.Name+s.Version+s.PURL+s.License) != "" {
+		return pkgquery.Query{}, refusal(field.Errorf("unlisted", "cannot be combined with a name, a version, a package URL or a license"))
+	}
+	return pkgquery.Query{}, nil
 }
 
-// walk counts all images in the covered repositories, and fills the page.
+// refusal marks an error, which may be nil, as caused by an invalid request.
+func refusal(err error) error {
+	if err == nil {
+		return nil
+	}
+	return meta.Refuse(metav1.Kind_KIND_INVALID, metav1.Noun_NOUN_SCANNER, "%w", err)
+}
+
+func invalidToken(token string) error {
+	return refusal(field.Errorf("page_token", "got %.80q, expected a token from this list: start at the first page", token))
+}
+
+// query calls fn with the packages that match q, and returns the coverage of the search.
+func (x *Index) query(
+	ctx context.Context, v *meta.View, covers func(repository string) bool, q pkgquery.Query, fn func(*selection) error,
+) (*adminv1.PackageCoverage, error) {
+	c := &adminv1.PackageCoverage{Ambiguous: q.Ambiguous}
+	state, err := x.read(ctx, v, func(r *reader) error {
+		found, unknown := r.selectPackages(ctx, anyPackage, q.Clauses...), &selection{}
+		if q.HasVersion {
+			unknown = r.selectPackages(ctx, found.packages.has, pkgquery.UnknownVersion())
+		}
+		similar := r.selectPackages(ctx, func(id uint32) bool { return !found.packages.has(id) }, q.AnyGroup...)
+		r.eachRepository(ctx, covers, func(repository string, n imageCounts) bool {
+			c.Images += n.images
+			c.Unlisted += n.unlisted
+			c.Partial += n.partial
+			c.UnknownVersion += unknown.countImages(repository)
+			c.OtherGroup += similar.countImages(repository)
+			if n.unread > 0 {
+				c.Problem = problemStore
+			}
+			return true
+		})
+		return fn(found)
+	})
+	c.Problem = cmp.Or(state.problem, c.GetProblem())
+	c.Indexing = state.indexing || c.GetProblem() != ""
+	return c, err
+}
+
+// eachRepository calls fn for the covered repositories until it returns false.
+func (r *reader) eachRepository(ctx context.Context, covers func(repository string) bool, fn func(string, imageCounts) bool) {
+	r.scan([]byte{rowCounts}, func(key, value []byte) bool {
+		repository := string(key[1:])
+		return ctx.Err() == nil && (!covers(repository) || fn(repository, decodeCounts(value)))
+	})
+}
+
+// walk fills the page.
 func (s *search) walk(ctx context.Context, covers func(repository string) bool) (err error) {
+	if s.packages == nil && !s.unlisted {
+		return nil
+	}
 	s.iterate([]byte{rowImage}, func(it *pebble.Iterator) {
-		s.scan([]byte{rowCounts}, func(key, value []byte) bool {
-			if repository := string(key[1:]); covers(repository) && s.count(decodeCounts(value)) {
+		s.eachRepository(ctx, covers, func(repository string, n imageCounts) bool {
+			if !s.unlisted || n.unlisted > 0 {
 				err = s.walkRepository(it, repository)
 			}
-			return err == nil && it.Error() == nil && ctx.Err() == nil // another seek would clear the iterator's error
+			return err == nil && it.Error() == nil && s.out.NextPageToken == "" // another seek would clear the iterator's error
 		})
 	})
 	return err
-}
-
-// count adds a repository to the coverage, and reports whether the page may need its images.
-func (s *search) count(n imageCounts) bool {
-	c := s.out.Coverage
-	c.Images += n.images
-	c.Unlisted += n.unlisted
-	c.Partial += n.partial
-	if n.unread > 0 {
-		c.Problem = problemStore
-	}
-	switch {
-	case s.out.NextPageToken != "":
-		return false
-	case s.packages == nil:
-		return s.unlisted && n.unlisted > 0
-	}
-	return n.images > n.unlisted
 }
 
 func (s *search) walkRepository(it *pebble.Iterator, repository string) error {
@@ -149,7 +160,7 @@ func (s *search) walkRepository(it *pebble.Iterator, repository string) error {
 
 // visit looks for one image beyond the page, so that the last page has no token.
 func (s *search) visit(key, row []byte) error {
-	if !s.mayMatch(row[1:]) {
+	if !s.mayMatch(row) {
 		return nil
 	}
 	image, err := s.verify(imageOfKey(key))
@@ -166,46 +177,11 @@ func (s *search) visit(key, row []byte) error {
 	return err
 }
 
-func (s *search) mayMatch(documents []byte) (found bool) {
-	if s.packages == nil {
-		return s.unlisted && len(documents) == 0
+func (s *search) mayMatch(row []byte) bool {
+	if s.unlisted {
+		return row[0]&imageListed == 0
 	}
-	eachNumber(documents, func(document uint32) { found = found || s.hasPackage(document) })
-	return found
-}
-
-func (s *search) hasPackage(document uint32) (found bool) {
-	if s.lookups == directLookups {
-		s.readPostings()
-	}
-	s.lookups++
-	if s.lookups > directLookups {
-		return s.documents.has(document)
-	}
-	s.eachPackage(document, func(id uint32) { found = found || s.packages.has(id) })
-	return found
-}
-
-func (s *search) readPostings() {
-	s.iterate([]byte{rowPostings}, func(it *pebble.Iterator) {
-		for ok := it.First(); ok; {
-			block := idOfKey(it.Key())
-			for bucket := range s.buckets.all() {
-				if !it.SeekGE(postingsKey(block, bucket)) {
-					return // also after an error, which another seek would clear
-				}
-				if idOfKey(it.Key()) != block {
-					break
-				}
-				eachPair(it.Value(), func(id, offset uint32) {
-					if s.packages.has(id) {
-						s.documents.add(block + offset)
-					}
-				})
-			}
-			ok = it.SeekGE(postingsKey(block+1, 0))
-		}
-	})
+	return s.inRow(row)
 }
 
 // verify returns an image if it matches with the sources that it has in the caller's view, or nil.
@@ -213,17 +189,10 @@ func (s *search) verify(name meta.ManifestName) (*adminv1.PackageImage, error) {
 	if _, err := s.v.Manifest(name.Repository, name.Digest); meta.KindOf(err) == metav1.Kind_KIND_UNKNOWN {
 		return nil, nil
 	}
-	sources, _, err := s.v.PackageSources(name)
+	var err error
+	s.matches, err = s.inImage(s.v, name, s.matches)
 	if err != nil {
 		return nil, err
-	}
-	clear(s.matches)
-	for _, source := range sources {
-		s.eachPackage(s.document(source).id, func(id uint32) {
-			if s.packages.has(id) {
-				s.matches.add(id)
-			}
-		})
 	}
 	packages, more := s.firstPackages(s.matches, maxMatches, func(sbom.Package) bool { return true })
 	if len(packages) == 0 && !s.unlisted {

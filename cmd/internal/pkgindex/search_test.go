@@ -48,13 +48,13 @@ func TestNamesVersionsURLsAndLicensesAreMatched(t *testing.T) {
 			`license: "MIT" name: "left-pad"`:             "",
 			`unlisted: true`:                              "app:bare",
 		} {
-			r.finds(request, "["+want+"] 4/1/0")
+			r.finds(request, "["+want+"] 4/1/1") // the Java document describes a source folder, not an image
 		}
 		for request, want := range map[string]string{
 			``: "name", `version: "1"`: "name", `name: "--"`: "name", `name: "a\0"`: "name", `purl: "axios"`: "purl", `license: "()"`: "license",
 			`name: "a" unlisted: true`: "unlisted", `name: "a" page_token: "x"`: "page_token",
 			fmt.Sprintf("name: %q", strings.Repeat("a", sbom.MaxText+1)): "name",
-			fmt.Sprintf("name: %q", strings.Repeat("a ", maxPatterns+1)): "name",
+			fmt.Sprintf("name: %q", strings.Repeat("a ", 33)):            "name",
 		} {
 			_, err := r.search(request, 1)
 			if err == nil {
@@ -94,6 +94,7 @@ func TestSearchesAsAdvisoriesWriteThemAreMatchedOrRejected(t *testing.T) {
 			`name: "spring" version: "<5.2.20"`, `name: "spring" version: "5.2.18,5.2.19"`, `name: "spring" version: "5.0 - 5.3"`,
 			`name: "spring" version: "~5.2"`, `name: "spring >= 5"`, `name: "tinycolor@^4.1"`, `purl: "pkg:deb/debian/openssl@<3"`,
 			`name: "openssl, spring"`, `license: "AGPL-3.0 OR SSPL-1.0"`,
+			`name: "CVE-2024-3094"`, `name: "openssl;xz"`, `license: "MIT, GPL"`, `purl: "pkg:npm/a pkg:npm/b"`, `name: "spring" version: "5+"`,
 		} {
 			if res, err := r.search(request, 1); err == nil {
 				r.Errorf("%s: got %v, want an error", request, res)

@@ -154,7 +154,7 @@ func (w *writer) packageID(p sbom.Package) uint32 {
 		id = w.lastPackage
 		w.set(key, appendNumbers(nil, id))
 		w.set(idKey(rowPackage, id), []byte(encoded))
-		for _, term := range termsOf(p) {
+		for _, term := range p.Terms() {
 			w.appendPair(termKey(term, id), id, bucketOf(p))
 		}
 	}
@@ -172,7 +172,7 @@ func (w *writer) addDocument(ctx context.Context, blob meta.Digest, parsed sbom.
 		}
 	}
 	w.lastDocument++
-	d := document{id: w.lastDocument, packages: uint32(len(ids)), format: parsed.Format, problem: problem}
+	d := document{id: w.lastDocument, packages: uint32(len(ids)), extent: parsed.Extent, format: parsed.Format, problem: problem}
 	if w.postings >= blockPostings {
 		w.block, w.postings = d.id, 0
 	}
@@ -191,7 +191,7 @@ func (w *writer) addDocument(ctx context.Context, blob meta.Digest, parsed sbom.
 
 // imageRow returns the row of an image with the given sources.
 func (w *writer) imageRow(sources []meta.PackageSource) []byte {
-	row := []byte{0}
+	row, extent := []byte{0}, sbom.NoContents
 	for _, source := range sources {
 		switch d := w.document(source); {
 		case d.problem != "":
@@ -202,7 +202,14 @@ func (w *writer) imageRow(sources []meta.PackageSource) []byte {
 			row[0] |= imagePartial | imageUnread
 		case d.packages > 0:
 			row = appendNumbers(row, d.id)
+			extent = max(extent, d.extent)
 		}
+	}
+	if extent > sbom.NoContents {
+		row[0] |= imageListed
+	}
+	if extent < sbom.Complete {
+		row[0] |= imagePartial
 	}
 	return row
 }

@@ -8,55 +8,95 @@ import (
 	"io"
 	"strings"
 
-	cdx "github.com/CycloneDX/cyclonedx-go"
+	"golang.org/x/text/runes"
+	"golang.org/x/text/transform"
 )
 
 // maxXMLDepth limits the nesting and the attributes of elements outside components, which the decoder keeps on a stack.
 const maxXMLDepth = 50
 
-func elements[S ~[]E, E any](list *S) S {
-	if list == nil {
-		return nil
-	}
-	return *list
+// component has the fields of a CycloneDX component that a search needs. See usedKeys.
+type component struct {
+	Type     string          `json:"type" xml:"type,attr"`
+	Group    string          `json:"group" xml:"group"`
+	Name     string          `json:"name" xml:"name"`
+	Version  string          `json:"version" xml:"version"`
+	PURL     string          `json:"purl" xml:"purl"`
+	Licenses []licenseChoice `json:"licenses" xml:"licenses"`
+	Evidence struct {
+		Licenses []licenseChoice `json:"licenses" xml:"licenses"`
+	} `json:"evidence" xml:"evidence"`
+	Properties []struct {
+		Name  string      `json:"name" xml:"name,attr"`
+		Value lenientText `json:"value" xml:",chardata"`
+	} `json:"properties" xml:"properties>property"`
+	Components []component `json:"components" xml:"components>component"`
 }
 
-func (p *parser) addComponent(c *cdx.Component) error {
-	nested := elements(c.Components)
+// licenseChoice is one license in JSON, and a list in XML.
+type licenseChoice struct {
+	License    license   `json:"license" xml:"-"`
+	Expression string    `json:"expression" xml:"-"`
+	Elements   []license `json:"-" xml:",any"`
+}
+
+type license struct {
+	ID   string `json:"id" xml:"id"`
+	Name string `json:"name" xml:"name"`
+	// Text and Expression are the two forms of an expression in XML.
+	Text       string `json:"-" xml:",chardata"`
+	Expression string `json:"-" xml:"expression,attr"`
+}
+
+func (c *component) item() item {
+	it := item{name: c.Name, version: c.Version, kind: c.Type, urls: []string{c.PURL}}
+	if c.Group != "" && !strings.HasPrefix(c.Name, c.Group) {
+		it.name = c.Group + "/" + c.Name
+	}
+	for _, choice := range append(c.Licenses, c.Evidence.Licenses...) {
+		it.licenses = append(it.licenses, choice.Expression)
+		for _, l := range append(choice.Elements, choice.License) {
+			it.licenses = append(it.licenses, cmp.Or(l.ID, l.Name, l.Expression, strings.TrimSpace(l.Text)))
+		}
+	}
+	release := ""
+	for _, property := range c.Properties {
+		switch property.Name {
+		case "aquasecurity:trivy:SrcName":
+			it.source = string(property.Value)
+		case "aquasecurity:trivy:SrcVersion":
+			it.sourceVersion = string(property.Value)
+		case "aquasecurity:trivy:SrcRelease":
+			release = string(property.Value)
+		}
+	}
+	if release != "" {
+		it.sourceVersion += "-" + release
+	}
+	return it
+}
+
+func (p *parser) addComponent(c *component) error { return p.addWithNested(c.item(), c.Components) }
+
+// addSubject adds the component that the document describes. Build tools name the application only there.
+func (p *parser) addSubject(c *component) error {
+	it := c.item()
+	it.isSubject = true
+	return p.addWithNested(it, c.Components)
+}
+
+func (p *parser) addWithNested(it item, nested []component) error {
 	for i := range nested {
 		if err := p.addComponent(&nested[i]); err != nil {
 			return err
 		}
 	}
-	if c.Type == cdx.ComponentTypeContainer || (c.Type == cdx.ComponentTypeFile && c.PackageURL == "") {
-		return nil
-	}
-	var licenses []string
-	for _, choice := range elements(c.Licenses) {
-		licenses = append(licenses, choice.Expression)
-		if choice.License != nil {
-			licenses = append(licenses, cmp.Or(choice.License.ID, choice.License.Name))
-		}
-	}
-	name := c.Name
-	if c.Group != "" && !strings.HasPrefix(name, c.Group) {
-		name = c.Group + "/" + name
-	}
-	return p.add(name, c.Version, c.PackageURL, licenses)
-}
-
-// addSubject adds the component that the document describes, with its nested components. Build tools name the application only
-// there. Without a package URL, it is just the scanned directory or file.
-func (p *parser) addSubject(c *cdx.Component) error {
-	if c.PackageURL == "" {
-		c.Type = cdx.ComponentTypeFile
-	}
-	return p.addComponent(c)
+	return p.addItem(it)
 }
 
 // parseMetadata ignores values of the wrong type, because they must not hide the document's other components.
 func (p *parser) parseMetadata(s jsonStream) error {
-	var metadata struct{ Component cdx.Component }
+	var metadata struct{ Component component }
 	s.entry.begin(maxEntryValues)
 	err := s.Decode(&metadata)
 	if _, wrongType := errors.AsType[*json.UnmarshalTypeError](err); err != nil && !wrongType {
@@ -66,10 +106,10 @@ func (p *parser) parseMetadata(s jsonStream) error {
 }
 
 func (p *parser) parseXML(r io.Reader) error {
-	entry := &entryReader{r: r, separators: "<"}
+	entry := &entryReader{r: transform.NewReader(r, runes.ReplaceIllFormed()), separators: "<"}
 	d := xml.NewDecoder(entry)
 	d.CharsetReader = func(_ string, r io.Reader) (io.Reader, error) { return r, nil } // parse has decoded UTF-16
-	adders := map[string]func(*cdx.Component) error{"components": p.addComponent, "metadata": p.addSubject}
+	adders := map[string]func(*component) error{"components": p.addComponent, "metadata": p.addSubject}
 	var path []string
 	for p.Format == "" || len(path) > 0 {
 		entry.begin(maxEntryValues)
@@ -83,7 +123,7 @@ func (p *parser) parseXML(r io.Reader) error {
 			path = path[:len(path)-1]
 		case xml.StartElement:
 			if len(path) == 2 && adders[path[1]] != nil && element.Name.Local == "component" {
-				var c cdx.Component
+				var c component
 				if err := cmp.Or(d.DecodeElement(&c, &element), adders[path[1]](&c)); err != nil {
 					return err
 				}

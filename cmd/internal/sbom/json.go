@@ -66,7 +66,19 @@ func (p *parser) parseMember(s jsonStream, key string) error {
 	case "bomFormat":
 		p.Format = "cyclonedx"
 	case "packages":
-		return decodeEach(s, key, p.addSPDXJSON)
+		return decodeEach(s, key, p.addSPDX)
+	case "hasExtractedLicensingInfos":
+		return decodeEach(s, key, p.addLicenseName)
+	case "documentDescribes", "relationships":
+		p.contents.hasSubject = true
+	case "vulnerabilities":
+		p.contents.describesApplication = true
+	case "@context", "@graph", "element", "rootElement":
+		values, err := p.readGraph(s, 0)
+		if key == "@context" && strings.Contains(strings.Join(values, " "), "spdx") {
+			p.Format = "spdx"
+		}
+		return err
 	case "components":
 		return decodeEach(s, key, p.addComponent)
 	case "metadata":
@@ -108,6 +120,16 @@ func decodeEach[T any](s jsonStream, key string, add func(*T) error) error {
 	}
 	_, err = s.token()
 	return err
+}
+
+// lenientText is a string that is empty if the JSON value has another type.
+type lenientText string
+
+func (t *lenientText) UnmarshalJSON(value []byte) error {
+	if value[0] != '"' {
+		return nil
+	}
+	return json.Unmarshal(value, (*string)(t))
 }
 
 // ignored accepts any JSON value.

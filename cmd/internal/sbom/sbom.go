@@ -1,8 +1,8 @@
-// Package sbom reads the packages of a software bill of materials: SPDX 2 as JSON or tag-value, and CycloneDX as JSON or XML.
-// The document may be the predicate of an in-toto statement, which may be in a DSSE envelope or a Sigstore bundle.
+// Package sbom reads the packages of a software bill of materials: SPDX 2 as JSON or tag-value, SPDX 3 as JSON, and CycloneDX as
+// JSON or XML. The document may be the predicate of an in-toto statement, which may be in a DSSE envelope or a Sigstore bundle.
 //
-// The libraries of both formats load whole documents. This package streams a document, and decodes one package at a time into
-// their types.
+// The libraries of both formats load whole documents. This package streams a document, and decodes only the fields that a
+// search needs.
 //
 // # Guarantees
 //
@@ -25,11 +25,11 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/package-url/packageurl-go"
 	"golang.org/x/text/encoding/unicode"
 	"golang.org/x/text/transform"
 
 	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/pkgquery"
 )
 
 const (
@@ -39,31 +39,27 @@ const (
 	MaxPackages, maxListBytes = 50_000, 6 << 20
 	// MaxText is the length in bytes at which a name, version or package URL is cut, and maxLicense that of a license.
 	MaxText, maxLicense = 512, 4096
+	// maxReferenceBytes limits the elements that are kept until the end of a document, because others may refer to them.
+	maxReferenceBytes = 32 << 20
 	// maxNesting limits the envelopes and statements around a document.
 	maxNesting = 5
 )
 
 var (
-	errFormat = errors.New("unsupported format: expected SPDX 2 (JSON or tag-value) or CycloneDX (JSON or XML), without compression")
+	errFormat = errors.New("unsupported format: expected SPDX (JSON or tag-value) or CycloneDX (JSON or XML), without compression")
 	errLimit  = errors.New("the document is too large")
 )
 
-// Package is a software package. Only Name is always set.
-type Package struct {
-	// Name includes the group of a Maven package, as in org.slf4j:slf4j-api.
-	Name, Version string
-	// PURL is the package URL without qualifiers and subpath.
-	PURL string
-	// License is an SPDX expression, in which names may replace IDs.
-	License string
-}
+// Package is a software package.
+type Package = pkgquery.Package
 
 // Compare orders packages by name, and then by their other fields.
 func Compare(a, b Package) int {
 	if c := strings.Compare(a.Name, b.Name); c != 0 {
 		return c
 	}
-	return cmp.Or(strings.Compare(a.Version, b.Version), strings.Compare(a.PURL, b.PURL), strings.Compare(a.License, b.License))
+	return cmp.Or(strings.Compare(a.Version, b.Version), strings.Compare(a.PURL, b.PURL), strings.Compare(a.License, b.License),
+		strings.Compare(a.Source, b.Source), strings.Compare(a.SourceVersion, b.SourceVersion), strings.Compare(a.OtherURLs, b.OtherURLs))
 }
 
 // Document is the content of an SBOM.
@@ -72,12 +68,17 @@ type Document struct {
 	Format string
 	// Packages are distinct and sorted. They include neither files nor the image itself.
 	Packages []Package
+	Extent   Extent
 }
 
 // parser collects the packages of one document.
 type parser struct {
 	Document
-	bytes, nesting int
+	bytes, referenceBytes, nesting int
+	contents                       contents
+	// licenseNames has the names of an SPDX document's own licenses, by their IDs.
+	licenseNames map[string]string
+	graph        graph
 }
 
 // Parse reads a document, not necessarily to its end. The error's text is meant for the document's author.
@@ -88,8 +89,9 @@ func Parse(r io.Reader) (_ Document, err error) {
 			err = fmt.Errorf("the document cannot be parsed: %v", cause)
 		}
 	}()
-	var p parser
-	err = cmp.Or(p.parse(r), p.compact())
+	p := parser{licenseNames: map[string]string{}, graph: newGraph()}
+	err = cmp.Or(p.parse(r), p.addGraph(), p.nameLicenses(), p.compact())
+	p.Extent = p.contents.extent()
 	switch {
 	case errors.Is(err, errFormat), errors.Is(err, errLimit):
 		return Document{}, err
@@ -120,29 +122,28 @@ func (p *parser) parse(r io.Reader) error {
 	return errFormat
 }
 
-func (p *parser) add(name, version, purl string, licenses []string) error {
-	if i := strings.IndexAny(purl, "?#"); i >= 0 {
-		purl = purl[:i]
+// reserve counts an element with n bytes of text toward maxReferenceBytes.
+func (p *parser) reserve(n int) error {
+	const overhead = 100
+	p.referenceBytes += n + overhead
+	if p.referenceBytes > maxReferenceBytes {
+		return fmt.Errorf("%w: the limit is %d MiB of packages, licenses and their relationships", errLimit, maxReferenceBytes>>20)
 	}
-	purl = cleanText(purl, MaxText)
-	if strings.HasPrefix(purl, "pkg:maven/") && !strings.Contains(name, ":") {
-		if u, err := packageurl.FromString(purl); err == nil && u.Namespace != "" {
-			name = u.Namespace + ":" + u.Name
-		}
-	}
-	pkg := Package{cmp.Or(cleanText(name, MaxText), purl), cleanText(version, MaxText), purl, cleanText(joinLicenses(licenses), maxLicense)}
-	if pkg.Name == "" {
-		return nil
-	}
+	return nil
+}
+
+func (p *parser) add(pkg Package) error {
 	p.Packages = append(p.Packages, pkg)
-	p.bytes += pkg.size()
+	p.bytes += sizeOf(pkg)
 	if len(p.Packages) > MaxPackages*5/4 || p.bytes > maxListBytes*5/4 {
 		return p.compact()
 	}
 	return nil
 }
 
-func (p Package) size() int { return len(p.Name) + len(p.Version) + len(p.PURL) + len(p.License) }
+func sizeOf(p Package) int {
+	return len(p.Name) + len(p.Version) + len(p.PURL) + len(p.License) + len(p.Source) + len(p.SourceVersion) + len(p.OtherURLs)
+}
 
 // cleanText copies its result, so that a part of a long text does not keep the whole text in memory.
 func cleanText(s string, n int) string { return strings.Clone(meta.Line(s, n)) }
@@ -152,7 +153,7 @@ func (p *parser) compact() error {
 	slices.SortFunc(p.Packages, Compare)
 	p.Packages, p.bytes = slices.Compact(p.Packages), 0
 	for _, pkg := range p.Packages {
-		p.bytes += pkg.size()
+		p.bytes += sizeOf(pkg)
 	}
 	if len(p.Packages) > MaxPackages || p.bytes > maxListBytes {
 		return fmt.Errorf("%w: the limit is %d packages with %d MiB of names, versions, URLs and licenses",

@@ -41,9 +41,9 @@ func wantFixturePackages(t *testing.T, name, content string) {
 	}
 	got := slices.DeleteFunc(d.Packages, func(p Package) bool { return p.Name == "alpine" })
 	want := []Package{
-		{"@acme/ui", "2.0.0", "pkg:npm/%40acme/ui@2.0.0", "MIT OR Apache-2.0"},
-		{"left-pad", "1.3.0", "pkg:npm/left-pad@1.3.0", "WTFPL"},
-		{"xz-libs", "5.6.1-r3", "pkg:apk/alpine/xz-libs@5.6.1-r3", "GPL-2.0-or-later"},
+		{Name: "@acme/ui", Version: "2.0.0", PURL: "pkg:npm/%40acme/ui@2.0.0", License: "MIT OR Apache-2.0"},
+		{Name: "left-pad", Version: "1.3.0", PURL: "pkg:npm/left-pad@1.3.0", License: "WTFPL"},
+		{Name: "xz-libs", Version: "5.6.1-r3", PURL: "pkg:apk/alpine/xz-libs@5.6.1-r3", License: "GPL-2.0-or-later"},
 	}
 	if !slices.EqualFunc(got, want, func(a, b Package) bool {
 		return a.Name == b.Name && a.Version == b.Version && a.PURL == b.PURL && strings.Contains(a.License, b.License)
@@ -117,13 +117,16 @@ func TestUnusualAndUnusableDocuments(t *testing.T) {
 		{strings.TrimSuffix(components(`{"name":"a"}`), "}"), "empty or truncated"},
 		{fixture(t, "syft.cdx.xml")[:3000], "malformed"},
 		{`{"payload":"!!!!"}`, "malformed"},
-		{`{"@context":"https://spdx.org/rdf/3.0.1/spdx-context.jsonld","@graph":[]}`, "unsupported format"},
+		{`{"@context":"https://openvex.dev/ns/v0.2.0","@graph":[]}`, "unsupported format"},
+		{`{"@graph":` + strings.Repeat("[", 100), "levels of nesting"},
+		{`{"@graph":[{"type":`, "empty or truncated"},
+		{`{"bomFormat":"CycloneDX","unused":[{"a":"}]}`, "empty or truncated"},
 		{"<html></html>", "unsupported format"},
 		{"\x1f\x8b\x08", "without compression"},
 		{strings.Repeat(`{"predicate":`, 100), "unsupported format"},
 	} {
 		d, err := Parse(strings.NewReader(c.content))
-		if got := fmt.Sprint(d.Packages, err); !strings.Contains(got, c.want) {
+		if got := strings.ReplaceAll(fmt.Sprint(d.Packages, err), "   }", "}"); !strings.Contains(got, c.want) {
 			t.Errorf("%.80q: got %.200q, want %q", c.content, got, c.want)
 		}
 	}

@@ -5,40 +5,72 @@ import (
 	"cmp"
 	"errors"
 	"io"
+	"regexp"
 	"strings"
 
-	"github.com/spdx/tools-golang/spdx/v2/common"
-	spdx "github.com/spdx/tools-golang/spdx/v2/v2_3"
 	"golang.org/x/text/runes"
 	"golang.org/x/text/transform"
 )
 
-// spdxPackage lacks the library's UnmarshalJSON, so that spdxJSON can override fields.
-type spdxPackage spdx.Package
-
-// spdxJSON is a package without the fields whose syntax the library enforces. A misspelled supplier must not hide a document
-// from a search.
-type spdxJSON struct {
-	spdxPackage
-	ID          ignored `json:"SPDXID"`
-	Supplier    ignored `json:"supplier"`
-	Originator  ignored `json:"originator"`
-	Annotations ignored `json:"annotations"`
+// spdxPackage has the fields of an SPDX package that a search needs. See usedKeys.
+type spdxPackage struct {
+	Name                              string `json:"name"`
+	Version                           string `json:"versionInfo"`
+	PrimaryPackagePurpose, SourceInfo string
+	LicenseConcluded, LicenseDeclared string
+	ExternalRefs                      []spdxReference
 }
 
-func (p *parser) addSPDXJSON(pkg *spdxJSON) error { return p.addSPDX(&pkg.spdxPackage) }
+type spdxReference struct{ ReferenceLocator string }
 
 func (p *parser) addSPDX(pkg *spdxPackage) error {
-	purl := ""
-	for _, ref := range pkg.PackageExternalReferences {
-		if ref != nil && ref.RefType == common.TypePackageManagerPURL {
-			purl = cmp.Or(purl, ref.Locator)
+	it := item{name: pkg.Name, version: pkg.Version, kind: pkg.PrimaryPackagePurpose}
+	it.licenses = []string{pkg.LicenseConcluded, pkg.LicenseDeclared}
+	for _, ref := range pkg.ExternalRefs {
+		if strings.HasPrefix(ref.ReferenceLocator, "pkg:") {
+			it.urls = append(it.urls, ref.ReferenceLocator)
 		}
 	}
-	if pkg.PrimaryPackagePurpose == "CONTAINER" || (pkg.PrimaryPackagePurpose == "FILE" && purl == "") {
+	if source, ok := strings.CutPrefix(pkg.SourceInfo, "built package from: "); ok { // Trivy
+		it.source, it.sourceVersion, _ = strings.Cut(source, " ")
+	}
+	return p.addItem(it)
+}
+
+// spdxLicense is a license that the document defines.
+type spdxLicense struct{ LicenseID, Name lenientText }
+
+func (p *parser) addLicenseName(l *spdxLicense) error {
+	id, name := cleanText(string(l.LicenseID), MaxText), cleanText(string(l.Name), MaxText)
+	if name == "" || name == "NOASSERTION" || id == "LicenseRef-"+name {
 		return nil
 	}
-	return p.add(pkg.PackageName, pkg.PackageVersion, purl, []string{pkg.PackageLicenseConcluded, pkg.PackageLicenseDeclared})
+	p.licenseNames[id] = name
+	return p.reserve(len(id) + len(name))
+}
+
+var licenseRef = regexp.MustCompile(`LicenseRef-[\w.-]+`)
+
+// nameLicenses adds the names to the references to the document's own licenses, whose IDs may be hashes.
+func (p *parser) nameLicenses() error {
+	if len(p.licenseNames) == 0 {
+		return nil
+	}
+	withName := func(id string) string {
+		if name := p.licenseNames[id]; name != "" {
+			return name + " (" + id + ")"
+		}
+		return id
+	}
+	packages := p.Packages
+	p.Packages, p.bytes = nil, 0
+	for _, pkg := range packages {
+		pkg.License = cleanText(licenseRef.ReplaceAllStringFunc(pkg.License, withName), maxLicense)
+		if err := p.add(pkg); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // returnToNewline makes a carriage return end a line.
@@ -52,10 +84,13 @@ func returnToNewline(r rune) rune {
 func (p *parser) parseTagValue(r io.Reader) error {
 	p.Format = "spdx"
 	var pkg spdxPackage
+	var licenseID string
 	fields := map[string]*string{
-		"PackageVersion":          &pkg.PackageVersion,
-		"PackageLicenseConcluded": &pkg.PackageLicenseConcluded,
-		"PackageLicenseDeclared":  &pkg.PackageLicenseDeclared,
+		"PackageVersion":          &pkg.Version,
+		"PackageSourceInfo":       &pkg.SourceInfo,
+		"LicenseID":               &licenseID,
+		"PackageLicenseConcluded": &pkg.LicenseConcluded,
+		"PackageLicenseDeclared":  &pkg.LicenseDeclared,
 		"PrimaryPackagePurpose":   &pkg.PrimaryPackagePurpose,
 	}
 	lines, inText := bufio.NewScanner(transform.NewReader(r, runes.Map(returnToNewline))), false
@@ -64,6 +99,9 @@ func (p *parser) parseTagValue(r io.Reader) error {
 		line := lines.Text()
 		tag, value, _ := strings.Cut(strings.TrimSpace(line), ":")
 		value = strings.TrimSpace(value)
+		if text, ok := strings.CutSuffix(value, "</text>"); ok {
+			value = strings.TrimPrefix(text, "<text>")
+		}
 		switch {
 		case inText || strings.HasPrefix(value, "<text>"):
 			inText = !strings.Contains(line, "</text>")
@@ -71,11 +109,17 @@ func (p *parser) parseTagValue(r io.Reader) error {
 			if err := p.addSPDX(&pkg); err != nil {
 				return err
 			}
-			pkg = spdxPackage{PackageName: value}
+			pkg = spdxPackage{Name: value}
 		case tag == "ExternalRef":
-			if _, purl, ok := strings.Cut(value, " purl "); ok {
-				pkg.PackageExternalReferences = []*spdx.PackageExternalReference{{RefType: common.TypePackageManagerPURL, Locator: purl}}
+			if _, purl, ok := strings.Cut(value, " purl "); ok && len(pkg.ExternalRefs) < maxValues {
+				pkg.ExternalRefs = append(pkg.ExternalRefs, spdxReference{cleanText(purl, maxLicense)})
 			}
+		case tag == "LicenseName":
+			if err := p.addLicenseName(&spdxLicense{lenientText(licenseID), lenientText(value)}); err != nil {
+				return err
+			}
+		case tag == "Relationship":
+			p.contents.hasSubject = true
 		case fields[tag] != nil:
 			*fields[tag] = value
 		}

@@ -46,7 +46,7 @@ func (r *registry) newAdminAPI(mounts map[string]http.Handler) (http.Handler, er
 	c.Remotes, c.Store = r.remotes, r.imageConfigOpener()
 	c.Denials, c.Fingerprint = r.denials, r.trust.Fingerprint
 	c.Protection, c.Regions, c.Inventory = r, r, r
-	c.Packages = r.packages
+	c.Packages, c.PackageAliases = r.packages, r.packages
 	c.Anomalies = r.anomalies
 	c.ProjectCreators = r.cfg.Projects.Creators
 	c.Signatures = r.adminSignatures()

@@ -67,7 +67,7 @@ tags:
   - name: OldStoreService
     description: 'OldStoreService manages legacy stores: the buckets and directories of other registries whose layers were imported in place.'
   - name: PackageService
-    description: PackageService finds software packages and licenses in images. Its sources are attached SPDX and CycloneDX documents, attestations that contain them, and Trivy's package lists. It covers only the repositories that the caller may pull from. Each node responds from its own index, and accepts the page tokens of the other nodes.
+    description: PackageService finds software packages and licenses in images. Its sources are attached SPDX and CycloneDX documents, attestations that contain them, Trivy's package lists, and scan reports. It covers only the repositories that the caller may pull from. Each node responds from its own index, and accepts the page tokens of the other nodes.
   - name: PermissionService
     description: PermissionService reports the effective permissions of all accounts. It requires the registry-wide auditor or admin role.
   - name: PinService
@@ -5594,6 +5594,9 @@ components:
     pontoon.admin.v1.ExportSecurityOverviewResponse:
       type: object
       properties:
+        coverage:
+          allOf: [{$ref: '#/components/schemas/pontoon.admin.v1.ScanCoverage'}]
+          description: Set in the last message, which has no rankings.
         rankings:
           $ref: '#/components/schemas/pontoon.admin.v1.SecurityRankings'
     pontoon.admin.v1.FieldChange:
@@ -5993,6 +5996,8 @@ components:
     pontoon.admin.v1.GetSecurityOverviewResponse:
       type: object
       properties:
+        coverage:
+          $ref: '#/components/schemas/pontoon.admin.v1.ScanCoverage'
         incomplete:
           type: boolean
           description: True if this node is still reading scan results, as after its start. The counts are then too low.
@@ -6901,7 +6906,7 @@ components:
           type: string
         search:
           type: string
-          description: If set, list only packages whose name, package URL or license contains this text. Case is ignored.
+          description: If set, list only packages whose name, source package, package URL or license contains this text. Case is ignored.
     pontoon.admin.v1.ListPackagesResponse:
       type: object
       properties:
@@ -7379,6 +7384,9 @@ components:
     pontoon.admin.v1.ListViolationsResponse:
       type: object
       properties:
+        access:
+          type: string
+          description: See PackageCoverage.
         nextPageToken:
           type: string
         tags:
@@ -8338,29 +8346,46 @@ components:
         purl:
           type: string
           description: The package URL, without qualifiers. Empty if the document has none.
+        source:
+          type: string
+          description: The source package from which it was built, if that has another name.
         version:
           type: string
     pontoon.admin.v1.PackageCoverage:
       type: object
       description: PackageCoverage says how complete a search is. It counts the images that the caller may pull and that match the request's project and repositories.
       properties:
+        access:
+          type: string
+          description: all if the caller may pull from every repository that the request can select. Otherwise anonymous or restricted. It depends only on the caller's permissions, not on the repositories that exist.
+        ambiguous:
+          type: boolean
+          description: True if the name was read as the words of one name, but may be several names, or include a version.
         images:
           type: string
           format: int64
         indexing:
           type: boolean
           description: True if this node has not indexed all changes or documents yet, so that results and counts may be incomplete.
+        otherGroup:
+          type: string
+          format: int64
+          description: The images with a package that would match if it had the requested Maven group or distribution.
         partial:
           type: string
           format: int64
-          description: The images that have a package list, and also a document that is malformed, too large or not read yet.
+          description: 'The images whose list is incomplete: a document is malformed, too large or not read yet, or omits the base image.'
         problem:
           type: string
           description: Why indexing is delayed, if it is.
+        unknownVersion:
+          type: string
+          format: int64
+          description: The images with a matching package whose version is unknown. SearchPackages counts them if it is given a version.
         unlisted:
           type: string
           format: int64
-          description: The images without a package list. A search cannot find their packages.
+          description: The images without a package list. A search finds few or none of their packages.
     pontoon.admin.v1.PackageDocument:
       type: object
       description: PackageDocument is an SBOM or a scanner's package list.
@@ -8379,6 +8404,9 @@ components:
           description: The digest of the image that the document describes, and its platform if a multi-platform image names it.
         mediaType:
           type: string
+        omission:
+          type: string
+          description: What a readable document omits. It is empty if another document of the image is complete.
         packages:
           type: integer
           format: int32
@@ -8396,7 +8424,7 @@ components:
           format: int64
         source:
           type: string
-          description: One of referrer, tag (cosign's .sbom and .att tags), index (a BuildKit attestation) and scanner.
+          description: One of referrer, tag (cosign's .sbom and .att tags), index (a BuildKit attestation), scanner and report. A report has only the vulnerable packages, and no blob.
     pontoon.admin.v1.PackageImage:
       type: object
       description: PackageImage is a single-platform image in a repository, with the packages that match a search.
@@ -10196,6 +10224,33 @@ components:
           type: array
           description: Reasons why the snapshot may not be enough for a complete restore.
           items: {type: string}
+    pontoon.admin.v1.ScanCoverage:
+      type: object
+      description: ScanCoverage says how complete a search or an overview of vulnerabilities is. It counts the images that the caller may pull and that match the request's project, repositories and pulled_days.
+      properties:
+        access:
+          type: string
+          description: See PackageCoverage.
+        images:
+          type: string
+          format: int64
+        incomplete:
+          type: boolean
+          description: True if this node is still reading scan results, as after its start. The counts are then too low.
+        packages:
+          allOf: [{$ref: '#/components/schemas/pontoon.admin.v1.PackageCoverage'}]
+          description: Set in the search for a package, because only package lists name source packages. It ignores pulled_days.
+        truncated:
+          type: string
+          format: int64
+          description: The images with more vulnerabilities than a report can store.
+        unscanned:
+          type: string
+          format: int64
+          description: The images without a completed scan, and those among them that no scanner can assess.
+        unsupported:
+          type: string
+          format: int64
     pontoon.admin.v1.ScanReport:
       type: object
       properties:
@@ -10434,7 +10489,7 @@ components:
           type: string
         search:
           type: string
-          description: The ID of a vulnerability, or whole words of the name of a vulnerable package. Case and punctuation are ignored. If it is empty, all images with a vulnerability are listed.
+          description: The ID of a vulnerability, or a vulnerable package in any form that the name of SearchPackagesRequest accepts. If it is empty, all images with a vulnerability are listed.
         severity:
           type: string
           description: The lowest severity to consider.
@@ -10447,6 +10502,8 @@ components:
     pontoon.admin.v1.SearchImagesResponse:
       type: object
       properties:
+        coverage:
+          $ref: '#/components/schemas/pontoon.admin.v1.ScanCoverage'
         images:
           type: array
           items: {$ref: '#/components/schemas/pontoon.admin.v1.ScannedImage'}
@@ -10467,7 +10524,7 @@ components:
           description: 'A license, which is also found inside SPDX expressions. * matches any text: GPL-*.'
         name:
           type: string
-          description: 'Whole words of the package''s name: log4j finds org.apache.logging.log4j:log4j-core. A * matches any part of a word. A name that starts with pkg: is read as purl.'
+          description: 'Whole words of the name of the package or of its source package: log4j finds org.apache.logging.log4j:log4j-core. A * matches any part of a word. A name that starts with pkg: is read as purl.'
         pageSize:
           type: integer
           format: int32
@@ -10487,7 +10544,7 @@ components:
           description: List the images that have no package list instead. It cannot be combined with name, version, purl or license.
         version:
           type: string
-          description: 'A version, in which * matches any text: 2.14.*.'
+          description: 'A version, in which * matches any text: 2.14.*. A package of an unknown version always matches.'
     pontoon.admin.v1.SearchPackagesResponse:
       type: object
       properties:

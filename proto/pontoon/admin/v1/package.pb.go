@@ -26,10 +26,10 @@ const (
 // required. Case is ignored.
 type SearchPackagesRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Whole words of the package's name: log4j finds org.apache.logging.log4j:log4j-core. A * matches any part of
-	// a word. A name that starts with pkg: is read as purl.
+	// Whole words of the name of the package or of its source package: log4j finds org.apache.logging.log4j:log4j-core.
+	// A * matches any part of a word. A name that starts with pkg: is read as purl.
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// A version, in which * matches any text: 2.14.*.
+	// A version, in which * matches any text: 2.14.*. A package of an unknown version always matches.
 	Version string `protobuf:"bytes,2,opt,name=version,proto3" json:"version,omitempty"`
 	// A package URL, with or without a version: pkg:npm/axios@1.6.0. Qualifiers are ignored.
 	Purl string `protobuf:"bytes,3,opt,name=purl,proto3" json:"purl,omitempty"`
@@ -214,14 +214,23 @@ func (x *SearchPackagesResponse) GetCoverage() *PackageCoverage {
 type PackageCoverage struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Images int64                  `protobuf:"varint,1,opt,name=images,proto3" json:"images,omitempty"`
-	// The images without a package list. A search cannot find their packages.
+	// The images without a package list. A search finds few or none of their packages.
 	Unlisted int64 `protobuf:"varint,2,opt,name=unlisted,proto3" json:"unlisted,omitempty"`
-	// The images that have a package list, and also a document that is malformed, too large or not read yet.
+	// The images whose list is incomplete: a document is malformed, too large or not read yet, or omits the base image.
 	Partial int64 `protobuf:"varint,3,opt,name=partial,proto3" json:"partial,omitempty"`
 	// True if this node has not indexed all changes or documents yet, so that results and counts may be incomplete.
 	Indexing bool `protobuf:"varint,4,opt,name=indexing,proto3" json:"indexing,omitempty"`
 	// Why indexing is delayed, if it is.
-	Problem       string `protobuf:"bytes,5,opt,name=problem,proto3" json:"problem,omitempty"`
+	Problem string `protobuf:"bytes,5,opt,name=problem,proto3" json:"problem,omitempty"`
+	// all if the caller may pull from every repository that the request can select. Otherwise anonymous or restricted.
+	// It depends only on the caller's permissions, not on the repositories that exist.
+	Access string `protobuf:"bytes,6,opt,name=access,proto3" json:"access,omitempty"`
+	// The images with a matching package whose version is unknown. SearchPackages counts them if it is given a version.
+	UnknownVersion int64 `protobuf:"varint,7,opt,name=unknown_version,json=unknownVersion,proto3" json:"unknown_version,omitempty"`
+	// The images with a package that would match if it had the requested Maven group or distribution.
+	OtherGroup int64 `protobuf:"varint,8,opt,name=other_group,json=otherGroup,proto3" json:"other_group,omitempty"`
+	// True if the name was read as the words of one name, but may be several names, or include a version.
+	Ambiguous     bool `protobuf:"varint,9,opt,name=ambiguous,proto3" json:"ambiguous,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -289,6 +298,34 @@ func (x *PackageCoverage) GetProblem() string {
 		return x.Problem
 	}
 	return ""
+}
+
+func (x *PackageCoverage) GetAccess() string {
+	if x != nil {
+		return x.Access
+	}
+	return ""
+}
+
+func (x *PackageCoverage) GetUnknownVersion() int64 {
+	if x != nil {
+		return x.UnknownVersion
+	}
+	return 0
+}
+
+func (x *PackageCoverage) GetOtherGroup() int64 {
+	if x != nil {
+		return x.OtherGroup
+	}
+	return 0
+}
+
+func (x *PackageCoverage) GetAmbiguous() bool {
+	if x != nil {
+		return x.Ambiguous
+	}
+	return false
 }
 
 // PackageImage is a single-platform image in a repository, with the packages that match a search.
@@ -411,7 +448,9 @@ type Package struct {
 	// The package URL, without qualifiers. Empty if the document has none.
 	Purl string `protobuf:"bytes,3,opt,name=purl,proto3" json:"purl,omitempty"`
 	// An SPDX expression, or the names that the document uses. Empty if it is unknown.
-	License       string `protobuf:"bytes,4,opt,name=license,proto3" json:"license,omitempty"`
+	License string `protobuf:"bytes,4,opt,name=license,proto3" json:"license,omitempty"`
+	// The source package from which it was built, if that has another name.
+	Source        string `protobuf:"bytes,5,opt,name=source,proto3" json:"source,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -474,12 +513,19 @@ func (x *Package) GetLicense() string {
 	return ""
 }
 
+func (x *Package) GetSource() string {
+	if x != nil {
+		return x.Source
+	}
+	return ""
+}
+
 type ListPackagesRequest struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
 	Repository string                 `protobuf:"bytes,1,opt,name=repository,proto3" json:"repository,omitempty"`
 	// A tag or a digest.
 	Reference string `protobuf:"bytes,2,opt,name=reference,proto3" json:"reference,omitempty"`
-	// If set, list only packages whose name, package URL or license contains this text. Case is ignored.
+	// If set, list only packages whose name, source package, package URL or license contains this text. Case is ignored.
 	Search string `protobuf:"bytes,3,opt,name=search,proto3" json:"search,omitempty"`
 	// The default is 50, and the maximum 1,000.
 	PageSize      int32  `protobuf:"varint,4,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
@@ -647,7 +693,8 @@ type PackageDocument struct {
 	Digest    string `protobuf:"bytes,1,opt,name=digest,proto3" json:"digest,omitempty"`
 	Size      int64  `protobuf:"varint,2,opt,name=size,proto3" json:"size,omitempty"`
 	MediaType string `protobuf:"bytes,3,opt,name=media_type,json=mediaType,proto3" json:"media_type,omitempty"`
-	// One of referrer, tag (cosign's .sbom and .att tags), index (a BuildKit attestation) and scanner.
+	// One of referrer, tag (cosign's .sbom and .att tags), index (a BuildKit attestation), scanner and report.
+	// A report has only the vulnerable packages, and no blob.
 	Source string `protobuf:"bytes,4,opt,name=source,proto3" json:"source,omitempty"`
 	// spdx or cyclonedx. Empty if the document has not been read.
 	Format string `protobuf:"bytes,5,opt,name=format,proto3" json:"format,omitempty"`
@@ -661,7 +708,9 @@ type PackageDocument struct {
 	// True if this node has not read the document yet.
 	Pending bool `protobuf:"varint,10,opt,name=pending,proto3" json:"pending,omitempty"`
 	// A file name for the download, such as sbom-0a1b2c3d4e5f.spdx.json.
-	FileName      string `protobuf:"bytes,11,opt,name=file_name,json=fileName,proto3" json:"file_name,omitempty"`
+	FileName string `protobuf:"bytes,11,opt,name=file_name,json=fileName,proto3" json:"file_name,omitempty"`
+	// What a readable document omits. It is empty if another document of the image is complete.
+	Omission      string `protobuf:"bytes,12,opt,name=omission,proto3" json:"omission,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -773,6 +822,13 @@ func (x *PackageDocument) GetFileName() string {
 	return ""
 }
 
+func (x *PackageDocument) GetOmission() string {
+	if x != nil {
+		return x.Omission
+	}
+	return ""
+}
+
 var File_pontoon_admin_v1_package_proto protoreflect.FileDescriptor
 
 const file_pontoon_admin_v1_package_proto_rawDesc = "" +
@@ -794,13 +850,18 @@ const file_pontoon_admin_v1_package_proto_rawDesc = "" +
 	"\x16SearchPackagesResponse\x126\n" +
 	"\x06images\x18\x01 \x03(\v2\x1e.pontoon.admin.v1.PackageImageR\x06images\x12&\n" +
 	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\x12=\n" +
-	"\bcoverage\x18\x03 \x01(\v2!.pontoon.admin.v1.PackageCoverageR\bcoverage\"\x95\x01\n" +
+	"\bcoverage\x18\x03 \x01(\v2!.pontoon.admin.v1.PackageCoverageR\bcoverage\"\x95\x02\n" +
 	"\x0fPackageCoverage\x12\x16\n" +
 	"\x06images\x18\x01 \x01(\x03R\x06images\x12\x1a\n" +
 	"\bunlisted\x18\x02 \x01(\x03R\bunlisted\x12\x18\n" +
 	"\apartial\x18\x03 \x01(\x03R\apartial\x12\x1a\n" +
 	"\bindexing\x18\x04 \x01(\bR\bindexing\x12\x18\n" +
-	"\aproblem\x18\x05 \x01(\tR\aproblem\"\xb2\x02\n" +
+	"\aproblem\x18\x05 \x01(\tR\aproblem\x12\x16\n" +
+	"\x06access\x18\x06 \x01(\tR\x06access\x12'\n" +
+	"\x0funknown_version\x18\a \x01(\x03R\x0eunknownVersion\x12\x1f\n" +
+	"\vother_group\x18\b \x01(\x03R\n" +
+	"otherGroup\x12\x1c\n" +
+	"\tambiguous\x18\t \x01(\bR\tambiguous\"\xb2\x02\n" +
 	"\fPackageImage\x12\x1e\n" +
 	"\n" +
 	"repository\x18\x01 \x01(\tR\n" +
@@ -812,12 +873,13 @@ const file_pontoon_admin_v1_package_proto_rawDesc = "" +
 	"\bplatform\x18\x06 \x01(\tR\bplatform\x127\n" +
 	"\tlast_pull\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\blastPull\x125\n" +
 	"\bpackages\x18\b \x03(\v2\x19.pontoon.admin.v1.PackageR\bpackages\x12\x12\n" +
-	"\x04more\x18\t \x01(\bR\x04more\"e\n" +
+	"\x04more\x18\t \x01(\bR\x04more\"}\n" +
 	"\aPackage\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\tR\aversion\x12\x12\n" +
 	"\x04purl\x18\x03 \x01(\tR\x04purl\x12\x18\n" +
-	"\alicense\x18\x04 \x01(\tR\alicense\"\xa7\x01\n" +
+	"\alicense\x18\x04 \x01(\tR\alicense\x12\x16\n" +
+	"\x06source\x18\x05 \x01(\tR\x06source\"\xa7\x01\n" +
 	"\x13ListPackagesRequest\x12\x1e\n" +
 	"\n" +
 	"repository\x18\x01 \x01(\tR\n" +
@@ -833,7 +895,7 @@ const file_pontoon_admin_v1_package_proto_rawDesc = "" +
 	"\x0fnext_page_token\x18\x03 \x01(\tR\rnextPageToken\x12?\n" +
 	"\tdocuments\x18\x04 \x03(\v2!.pontoon.admin.v1.PackageDocumentR\tdocuments\x12\x1a\n" +
 	"\bindexing\x18\x05 \x01(\bR\bindexing\x12\x18\n" +
-	"\aproblem\x18\x06 \x01(\tR\aproblem\"\xab\x02\n" +
+	"\aproblem\x18\x06 \x01(\tR\aproblem\"\xc7\x02\n" +
 	"\x0fPackageDocument\x12\x16\n" +
 	"\x06digest\x18\x01 \x01(\tR\x06digest\x12\x12\n" +
 	"\x04size\x18\x02 \x01(\x03R\x04size\x12\x1d\n" +
@@ -847,7 +909,8 @@ const file_pontoon_admin_v1_package_proto_rawDesc = "" +
 	"\aproblem\x18\t \x01(\tR\aproblem\x12\x18\n" +
 	"\apending\x18\n" +
 	" \x01(\bR\apending\x12\x1b\n" +
-	"\tfile_name\x18\v \x01(\tR\bfileName2\xde\x01\n" +
+	"\tfile_name\x18\v \x01(\tR\bfileName\x12\x1a\n" +
+	"\bomission\x18\f \x01(\tR\bomission2\xde\x01\n" +
 	"\x0ePackageService\x12h\n" +
 	"\x0eSearchPackages\x12'.pontoon.admin.v1.SearchPackagesRequest\x1a(.pontoon.admin.v1.SearchPackagesResponse\"\x03\x90\x02\x01\x12b\n" +
 	"\fListPackages\x12%.pontoon.admin.v1.ListPackagesRequest\x1a&.pontoon.admin.v1.ListPackagesResponse\"\x03\x90\x02\x01BDZBgithub.com/pontoon-registry/pontoon/proto/pontoon/admin/v1;adminv1b\x06proto3"

@@ -27,7 +27,7 @@ type SearchImagesRequest struct {
 	// Optional filters: a project, and a repository name or pattern.
 	Project      string `protobuf:"bytes,1,opt,name=project,proto3" json:"project,omitempty"`
 	Repositories string `protobuf:"bytes,2,opt,name=repositories,proto3" json:"repositories,omitempty"`
-	// The ID of a vulnerability, or whole words of the name of a vulnerable package. Case and punctuation are ignored. If
+	// The ID of a vulnerability, or a vulnerable package in any form that the name of SearchPackagesRequest accepts. If
 	// it is empty, all images with a vulnerability are listed.
 	Search string `protobuf:"bytes,3,opt,name=search,proto3" json:"search,omitempty"`
 	// The lowest severity to consider.
@@ -150,7 +150,8 @@ type SearchImagesResponse struct {
 	Images        []*ScannedImage        `protobuf:"bytes,1,rep,name=images,proto3" json:"images,omitempty"`
 	NextPageToken string                 `protobuf:"bytes,2,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
 	// True if the page ended at its time limit.
-	Unfinished    bool `protobuf:"varint,3,opt,name=unfinished,proto3" json:"unfinished,omitempty"`
+	Unfinished    bool          `protobuf:"varint,3,opt,name=unfinished,proto3" json:"unfinished,omitempty"`
+	Coverage      *ScanCoverage `protobuf:"bytes,4,opt,name=coverage,proto3" json:"coverage,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -206,6 +207,112 @@ func (x *SearchImagesResponse) GetUnfinished() bool {
 	return false
 }
 
+func (x *SearchImagesResponse) GetCoverage() *ScanCoverage {
+	if x != nil {
+		return x.Coverage
+	}
+	return nil
+}
+
+// ScanCoverage says how complete a search or an overview of vulnerabilities is. It counts the images that the caller may
+// pull and that match the request's project, repositories and pulled_days.
+type ScanCoverage struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Images int64                  `protobuf:"varint,1,opt,name=images,proto3" json:"images,omitempty"`
+	// The images without a completed scan, and those among them that no scanner can assess.
+	Unscanned   int64 `protobuf:"varint,2,opt,name=unscanned,proto3" json:"unscanned,omitempty"`
+	Unsupported int64 `protobuf:"varint,3,opt,name=unsupported,proto3" json:"unsupported,omitempty"`
+	// The images with more vulnerabilities than a report can store.
+	Truncated int64 `protobuf:"varint,4,opt,name=truncated,proto3" json:"truncated,omitempty"`
+	// True if this node is still reading scan results, as after its start. The counts are then too low.
+	Incomplete bool `protobuf:"varint,5,opt,name=incomplete,proto3" json:"incomplete,omitempty"`
+	// See PackageCoverage.
+	Access string `protobuf:"bytes,6,opt,name=access,proto3" json:"access,omitempty"`
+	// Set in the search for a package, because only package lists name source packages. It ignores pulled_days.
+	Packages      *PackageCoverage `protobuf:"bytes,7,opt,name=packages,proto3" json:"packages,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ScanCoverage) Reset() {
+	*x = ScanCoverage{}
+	mi := &file_pontoon_admin_v1_security_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ScanCoverage) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ScanCoverage) ProtoMessage() {}
+
+func (x *ScanCoverage) ProtoReflect() protoreflect.Message {
+	mi := &file_pontoon_admin_v1_security_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ScanCoverage.ProtoReflect.Descriptor instead.
+func (*ScanCoverage) Descriptor() ([]byte, []int) {
+	return file_pontoon_admin_v1_security_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *ScanCoverage) GetImages() int64 {
+	if x != nil {
+		return x.Images
+	}
+	return 0
+}
+
+func (x *ScanCoverage) GetUnscanned() int64 {
+	if x != nil {
+		return x.Unscanned
+	}
+	return 0
+}
+
+func (x *ScanCoverage) GetUnsupported() int64 {
+	if x != nil {
+		return x.Unsupported
+	}
+	return 0
+}
+
+func (x *ScanCoverage) GetTruncated() int64 {
+	if x != nil {
+		return x.Truncated
+	}
+	return 0
+}
+
+func (x *ScanCoverage) GetIncomplete() bool {
+	if x != nil {
+		return x.Incomplete
+	}
+	return false
+}
+
+func (x *ScanCoverage) GetAccess() string {
+	if x != nil {
+		return x.Access
+	}
+	return ""
+}
+
+func (x *ScanCoverage) GetPackages() *PackageCoverage {
+	if x != nil {
+		return x.Packages
+	}
+	return nil
+}
+
 // ScannedImage is a single-platform image in a repository, with its scan results.
 type ScannedImage struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
@@ -239,7 +346,7 @@ type ScannedImage struct {
 
 func (x *ScannedImage) Reset() {
 	*x = ScannedImage{}
-	mi := &file_pontoon_admin_v1_security_proto_msgTypes[2]
+	mi := &file_pontoon_admin_v1_security_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -251,7 +358,7 @@ func (x *ScannedImage) String() string {
 func (*ScannedImage) ProtoMessage() {}
 
 func (x *ScannedImage) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_security_proto_msgTypes[2]
+	mi := &file_pontoon_admin_v1_security_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -264,7 +371,7 @@ func (x *ScannedImage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScannedImage.ProtoReflect.Descriptor instead.
 func (*ScannedImage) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_security_proto_rawDescGZIP(), []int{2}
+	return file_pontoon_admin_v1_security_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *ScannedImage) GetRepository() string {
@@ -374,7 +481,7 @@ type ListViolationsRequest struct {
 
 func (x *ListViolationsRequest) Reset() {
 	*x = ListViolationsRequest{}
-	mi := &file_pontoon_admin_v1_security_proto_msgTypes[3]
+	mi := &file_pontoon_admin_v1_security_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -386,7 +493,7 @@ func (x *ListViolationsRequest) String() string {
 func (*ListViolationsRequest) ProtoMessage() {}
 
 func (x *ListViolationsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_security_proto_msgTypes[3]
+	mi := &file_pontoon_admin_v1_security_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -399,7 +506,7 @@ func (x *ListViolationsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListViolationsRequest.ProtoReflect.Descriptor instead.
 func (*ListViolationsRequest) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_security_proto_rawDescGZIP(), []int{3}
+	return file_pontoon_admin_v1_security_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *ListViolationsRequest) GetProject() string {
@@ -449,13 +556,15 @@ type ListViolationsResponse struct {
 	Tags          []*TagVerdict          `protobuf:"bytes,1,rep,name=tags,proto3" json:"tags,omitempty"`
 	NextPageToken string                 `protobuf:"bytes,2,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
 	Unfinished    bool                   `protobuf:"varint,3,opt,name=unfinished,proto3" json:"unfinished,omitempty"`
+	// See PackageCoverage.
+	Access        string `protobuf:"bytes,4,opt,name=access,proto3" json:"access,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ListViolationsResponse) Reset() {
 	*x = ListViolationsResponse{}
-	mi := &file_pontoon_admin_v1_security_proto_msgTypes[4]
+	mi := &file_pontoon_admin_v1_security_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -467,7 +576,7 @@ func (x *ListViolationsResponse) String() string {
 func (*ListViolationsResponse) ProtoMessage() {}
 
 func (x *ListViolationsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_security_proto_msgTypes[4]
+	mi := &file_pontoon_admin_v1_security_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -480,7 +589,7 @@ func (x *ListViolationsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListViolationsResponse.ProtoReflect.Descriptor instead.
 func (*ListViolationsResponse) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_security_proto_rawDescGZIP(), []int{4}
+	return file_pontoon_admin_v1_security_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *ListViolationsResponse) GetTags() []*TagVerdict {
@@ -504,6 +613,13 @@ func (x *ListViolationsResponse) GetUnfinished() bool {
 	return false
 }
 
+func (x *ListViolationsResponse) GetAccess() string {
+	if x != nil {
+		return x.Access
+	}
+	return ""
+}
+
 type RequestScanRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Either a project, or a repository name or pattern.
@@ -517,7 +633,7 @@ type RequestScanRequest struct {
 
 func (x *RequestScanRequest) Reset() {
 	*x = RequestScanRequest{}
-	mi := &file_pontoon_admin_v1_security_proto_msgTypes[5]
+	mi := &file_pontoon_admin_v1_security_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -529,7 +645,7 @@ func (x *RequestScanRequest) String() string {
 func (*RequestScanRequest) ProtoMessage() {}
 
 func (x *RequestScanRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_security_proto_msgTypes[5]
+	mi := &file_pontoon_admin_v1_security_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -542,7 +658,7 @@ func (x *RequestScanRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequestScanRequest.ProtoReflect.Descriptor instead.
 func (*RequestScanRequest) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_security_proto_rawDescGZIP(), []int{5}
+	return file_pontoon_admin_v1_security_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *RequestScanRequest) GetProject() string {
@@ -579,7 +695,7 @@ type RequestScanResponse struct {
 
 func (x *RequestScanResponse) Reset() {
 	*x = RequestScanResponse{}
-	mi := &file_pontoon_admin_v1_security_proto_msgTypes[6]
+	mi := &file_pontoon_admin_v1_security_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -591,7 +707,7 @@ func (x *RequestScanResponse) String() string {
 func (*RequestScanResponse) ProtoMessage() {}
 
 func (x *RequestScanResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_security_proto_msgTypes[6]
+	mi := &file_pontoon_admin_v1_security_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -604,7 +720,7 @@ func (x *RequestScanResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequestScanResponse.ProtoReflect.Descriptor instead.
 func (*RequestScanResponse) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_security_proto_rawDescGZIP(), []int{6}
+	return file_pontoon_admin_v1_security_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *RequestScanResponse) GetScan() *PendingScan {
@@ -641,7 +757,7 @@ type PendingScan struct {
 
 func (x *PendingScan) Reset() {
 	*x = PendingScan{}
-	mi := &file_pontoon_admin_v1_security_proto_msgTypes[7]
+	mi := &file_pontoon_admin_v1_security_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -653,7 +769,7 @@ func (x *PendingScan) String() string {
 func (*PendingScan) ProtoMessage() {}
 
 func (x *PendingScan) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_security_proto_msgTypes[7]
+	mi := &file_pontoon_admin_v1_security_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -666,7 +782,7 @@ func (x *PendingScan) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PendingScan.ProtoReflect.Descriptor instead.
 func (*PendingScan) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_security_proto_rawDescGZIP(), []int{7}
+	return file_pontoon_admin_v1_security_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *PendingScan) GetProject() string {
@@ -707,7 +823,7 @@ type GetScanStatusRequest struct {
 
 func (x *GetScanStatusRequest) Reset() {
 	*x = GetScanStatusRequest{}
-	mi := &file_pontoon_admin_v1_security_proto_msgTypes[8]
+	mi := &file_pontoon_admin_v1_security_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -719,7 +835,7 @@ func (x *GetScanStatusRequest) String() string {
 func (*GetScanStatusRequest) ProtoMessage() {}
 
 func (x *GetScanStatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_security_proto_msgTypes[8]
+	mi := &file_pontoon_admin_v1_security_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -732,7 +848,7 @@ func (x *GetScanStatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetScanStatusRequest.ProtoReflect.Descriptor instead.
 func (*GetScanStatusRequest) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_security_proto_rawDescGZIP(), []int{8}
+	return file_pontoon_admin_v1_security_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *GetScanStatusRequest) GetProject() string {
@@ -755,7 +871,7 @@ type GetScanStatusResponse struct {
 
 func (x *GetScanStatusResponse) Reset() {
 	*x = GetScanStatusResponse{}
-	mi := &file_pontoon_admin_v1_security_proto_msgTypes[9]
+	mi := &file_pontoon_admin_v1_security_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -767,7 +883,7 @@ func (x *GetScanStatusResponse) String() string {
 func (*GetScanStatusResponse) ProtoMessage() {}
 
 func (x *GetScanStatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_security_proto_msgTypes[9]
+	mi := &file_pontoon_admin_v1_security_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -780,7 +896,7 @@ func (x *GetScanStatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetScanStatusResponse.ProtoReflect.Descriptor instead.
 func (*GetScanStatusResponse) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_security_proto_rawDescGZIP(), []int{9}
+	return file_pontoon_admin_v1_security_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *GetScanStatusResponse) GetConfigured() bool {
@@ -808,7 +924,7 @@ var File_pontoon_admin_v1_security_proto protoreflect.FileDescriptor
 
 const file_pontoon_admin_v1_security_proto_rawDesc = "" +
 	"\n" +
-	"\x1fpontoon/admin/v1/security.proto\x12\x10pontoon.admin.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1epontoon/admin/v1/verdict.proto\"\xb8\x02\n" +
+	"\x1fpontoon/admin/v1/security.proto\x12\x10pontoon.admin.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1epontoon/admin/v1/package.proto\x1a\x1epontoon/admin/v1/verdict.proto\"\xb8\x02\n" +
 	"\x13SearchImagesRequest\x12\x18\n" +
 	"\aproject\x18\x01 \x01(\tR\aproject\x12\"\n" +
 	"\frepositories\x18\x02 \x01(\tR\frepositories\x12\x16\n" +
@@ -822,13 +938,24 @@ const file_pontoon_admin_v1_security_proto_rawDesc = "" +
 	"\afixable\x18\t \x01(\bR\afixable\x12\x1f\n" +
 	"\vpulled_days\x18\n" +
 	" \x01(\x05R\n" +
-	"pulledDays\"\x96\x01\n" +
+	"pulledDays\"\xd2\x01\n" +
 	"\x14SearchImagesResponse\x126\n" +
 	"\x06images\x18\x01 \x03(\v2\x1e.pontoon.admin.v1.ScannedImageR\x06images\x12&\n" +
 	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\x12\x1e\n" +
 	"\n" +
 	"unfinished\x18\x03 \x01(\bR\n" +
-	"unfinished\"\xbc\x04\n" +
+	"unfinished\x12:\n" +
+	"\bcoverage\x18\x04 \x01(\v2\x1e.pontoon.admin.v1.ScanCoverageR\bcoverage\"\xfb\x01\n" +
+	"\fScanCoverage\x12\x16\n" +
+	"\x06images\x18\x01 \x01(\x03R\x06images\x12\x1c\n" +
+	"\tunscanned\x18\x02 \x01(\x03R\tunscanned\x12 \n" +
+	"\vunsupported\x18\x03 \x01(\x03R\vunsupported\x12\x1c\n" +
+	"\ttruncated\x18\x04 \x01(\x03R\ttruncated\x12\x1e\n" +
+	"\n" +
+	"incomplete\x18\x05 \x01(\bR\n" +
+	"incomplete\x12\x16\n" +
+	"\x06access\x18\x06 \x01(\tR\x06access\x12=\n" +
+	"\bpackages\x18\a \x01(\v2!.pontoon.admin.v1.PackageCoverageR\bpackages\"\xbc\x04\n" +
 	"\fScannedImage\x12\x1e\n" +
 	"\n" +
 	"repository\x18\x01 \x01(\tR\n" +
@@ -856,13 +983,14 @@ const file_pontoon_admin_v1_security_proto_rawDesc = "" +
 	"\tpage_size\x18\x04 \x01(\x05R\bpageSize\x12\x1d\n" +
 	"\n" +
 	"page_token\x18\x05 \x01(\tR\tpageToken\x12\x1a\n" +
-	"\bthorough\x18\x06 \x01(\bR\bthorough\"\x92\x01\n" +
+	"\bthorough\x18\x06 \x01(\bR\bthorough\"\xaa\x01\n" +
 	"\x16ListViolationsResponse\x120\n" +
 	"\x04tags\x18\x01 \x03(\v2\x1c.pontoon.admin.v1.TagVerdictR\x04tags\x12&\n" +
 	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\x12\x1e\n" +
 	"\n" +
 	"unfinished\x18\x03 \x01(\bR\n" +
-	"unfinished\"p\n" +
+	"unfinished\x12\x16\n" +
+	"\x06access\x18\x04 \x01(\tR\x06access\"p\n" +
 	"\x12RequestScanRequest\x12\x18\n" +
 	"\aproject\x18\x01 \x01(\tR\aproject\x12\"\n" +
 	"\frepositories\x18\x02 \x01(\tR\frepositories\x12\x1c\n" +
@@ -902,46 +1030,50 @@ func file_pontoon_admin_v1_security_proto_rawDescGZIP() []byte {
 	return file_pontoon_admin_v1_security_proto_rawDescData
 }
 
-var file_pontoon_admin_v1_security_proto_msgTypes = make([]protoimpl.MessageInfo, 11)
+var file_pontoon_admin_v1_security_proto_msgTypes = make([]protoimpl.MessageInfo, 12)
 var file_pontoon_admin_v1_security_proto_goTypes = []any{
 	(*SearchImagesRequest)(nil),    // 0: pontoon.admin.v1.SearchImagesRequest
 	(*SearchImagesResponse)(nil),   // 1: pontoon.admin.v1.SearchImagesResponse
-	(*ScannedImage)(nil),           // 2: pontoon.admin.v1.ScannedImage
-	(*ListViolationsRequest)(nil),  // 3: pontoon.admin.v1.ListViolationsRequest
-	(*ListViolationsResponse)(nil), // 4: pontoon.admin.v1.ListViolationsResponse
-	(*RequestScanRequest)(nil),     // 5: pontoon.admin.v1.RequestScanRequest
-	(*RequestScanResponse)(nil),    // 6: pontoon.admin.v1.RequestScanResponse
-	(*PendingScan)(nil),            // 7: pontoon.admin.v1.PendingScan
-	(*GetScanStatusRequest)(nil),   // 8: pontoon.admin.v1.GetScanStatusRequest
-	(*GetScanStatusResponse)(nil),  // 9: pontoon.admin.v1.GetScanStatusResponse
-	nil,                            // 10: pontoon.admin.v1.ScannedImage.FindingsEntry
-	(*timestamppb.Timestamp)(nil),  // 11: google.protobuf.Timestamp
-	(*Vulnerability)(nil),          // 12: pontoon.admin.v1.Vulnerability
-	(*TagVerdict)(nil),             // 13: pontoon.admin.v1.TagVerdict
+	(*ScanCoverage)(nil),           // 2: pontoon.admin.v1.ScanCoverage
+	(*ScannedImage)(nil),           // 3: pontoon.admin.v1.ScannedImage
+	(*ListViolationsRequest)(nil),  // 4: pontoon.admin.v1.ListViolationsRequest
+	(*ListViolationsResponse)(nil), // 5: pontoon.admin.v1.ListViolationsResponse
+	(*RequestScanRequest)(nil),     // 6: pontoon.admin.v1.RequestScanRequest
+	(*RequestScanResponse)(nil),    // 7: pontoon.admin.v1.RequestScanResponse
+	(*PendingScan)(nil),            // 8: pontoon.admin.v1.PendingScan
+	(*GetScanStatusRequest)(nil),   // 9: pontoon.admin.v1.GetScanStatusRequest
+	(*GetScanStatusResponse)(nil),  // 10: pontoon.admin.v1.GetScanStatusResponse
+	nil,                            // 11: pontoon.admin.v1.ScannedImage.FindingsEntry
+	(*PackageCoverage)(nil),        // 12: pontoon.admin.v1.PackageCoverage
+	(*timestamppb.Timestamp)(nil),  // 13: google.protobuf.Timestamp
+	(*Vulnerability)(nil),          // 14: pontoon.admin.v1.Vulnerability
+	(*TagVerdict)(nil),             // 15: pontoon.admin.v1.TagVerdict
 }
 var file_pontoon_admin_v1_security_proto_depIdxs = []int32{
-	2,  // 0: pontoon.admin.v1.SearchImagesResponse.images:type_name -> pontoon.admin.v1.ScannedImage
-	11, // 1: pontoon.admin.v1.ScannedImage.scanned:type_name -> google.protobuf.Timestamp
-	10, // 2: pontoon.admin.v1.ScannedImage.findings:type_name -> pontoon.admin.v1.ScannedImage.FindingsEntry
-	12, // 3: pontoon.admin.v1.ScannedImage.vulnerabilities:type_name -> pontoon.admin.v1.Vulnerability
-	11, // 4: pontoon.admin.v1.ScannedImage.last_pull:type_name -> google.protobuf.Timestamp
-	13, // 5: pontoon.admin.v1.ListViolationsResponse.tags:type_name -> pontoon.admin.v1.TagVerdict
-	7,  // 6: pontoon.admin.v1.RequestScanResponse.scan:type_name -> pontoon.admin.v1.PendingScan
-	11, // 7: pontoon.admin.v1.PendingScan.requested:type_name -> google.protobuf.Timestamp
-	7,  // 8: pontoon.admin.v1.GetScanStatusResponse.pending:type_name -> pontoon.admin.v1.PendingScan
-	0,  // 9: pontoon.admin.v1.SecurityService.SearchImages:input_type -> pontoon.admin.v1.SearchImagesRequest
-	3,  // 10: pontoon.admin.v1.SecurityService.ListViolations:input_type -> pontoon.admin.v1.ListViolationsRequest
-	5,  // 11: pontoon.admin.v1.SecurityService.RequestScan:input_type -> pontoon.admin.v1.RequestScanRequest
-	8,  // 12: pontoon.admin.v1.SecurityService.GetScanStatus:input_type -> pontoon.admin.v1.GetScanStatusRequest
-	1,  // 13: pontoon.admin.v1.SecurityService.SearchImages:output_type -> pontoon.admin.v1.SearchImagesResponse
-	4,  // 14: pontoon.admin.v1.SecurityService.ListViolations:output_type -> pontoon.admin.v1.ListViolationsResponse
-	6,  // 15: pontoon.admin.v1.SecurityService.RequestScan:output_type -> pontoon.admin.v1.RequestScanResponse
-	9,  // 16: pontoon.admin.v1.SecurityService.GetScanStatus:output_type -> pontoon.admin.v1.GetScanStatusResponse
-	13, // [13:17] is the sub-list for method output_type
-	9,  // [9:13] is the sub-list for method input_type
-	9,  // [9:9] is the sub-list for extension type_name
-	9,  // [9:9] is the sub-list for extension extendee
-	0,  // [0:9] is the sub-list for field type_name
+	3,  // 0: pontoon.admin.v1.SearchImagesResponse.images:type_name -> pontoon.admin.v1.ScannedImage
+	2,  // 1: pontoon.admin.v1.SearchImagesResponse.coverage:type_name -> pontoon.admin.v1.ScanCoverage
+	12, // 2: pontoon.admin.v1.ScanCoverage.packages:type_name -> pontoon.admin.v1.PackageCoverage
+	13, // 3: pontoon.admin.v1.ScannedImage.scanned:type_name -> google.protobuf.Timestamp
+	11, // 4: pontoon.admin.v1.ScannedImage.findings:type_name -> pontoon.admin.v1.ScannedImage.FindingsEntry
+	14, // 5: pontoon.admin.v1.ScannedImage.vulnerabilities:type_name -> pontoon.admin.v1.Vulnerability
+	13, // 6: pontoon.admin.v1.ScannedImage.last_pull:type_name -> google.protobuf.Timestamp
+	15, // 7: pontoon.admin.v1.ListViolationsResponse.tags:type_name -> pontoon.admin.v1.TagVerdict
+	8,  // 8: pontoon.admin.v1.RequestScanResponse.scan:type_name -> pontoon.admin.v1.PendingScan
+	13, // 9: pontoon.admin.v1.PendingScan.requested:type_name -> google.protobuf.Timestamp
+	8,  // 10: pontoon.admin.v1.GetScanStatusResponse.pending:type_name -> pontoon.admin.v1.PendingScan
+	0,  // 11: pontoon.admin.v1.SecurityService.SearchImages:input_type -> pontoon.admin.v1.SearchImagesRequest
+	4,  // 12: pontoon.admin.v1.SecurityService.ListViolations:input_type -> pontoon.admin.v1.ListViolationsRequest
+	6,  // 13: pontoon.admin.v1.SecurityService.RequestScan:input_type -> pontoon.admin.v1.RequestScanRequest
+	9,  // 14: pontoon.admin.v1.SecurityService.GetScanStatus:input_type -> pontoon.admin.v1.GetScanStatusRequest
+	1,  // 15: pontoon.admin.v1.SecurityService.SearchImages:output_type -> pontoon.admin.v1.SearchImagesResponse
+	5,  // 16: pontoon.admin.v1.SecurityService.ListViolations:output_type -> pontoon.admin.v1.ListViolationsResponse
+	7,  // 17: pontoon.admin.v1.SecurityService.RequestScan:output_type -> pontoon.admin.v1.RequestScanResponse
+	10, // 18: pontoon.admin.v1.SecurityService.GetScanStatus:output_type -> pontoon.admin.v1.GetScanStatusResponse
+	15, // [15:19] is the sub-list for method output_type
+	11, // [11:15] is the sub-list for method input_type
+	11, // [11:11] is the sub-list for extension type_name
+	11, // [11:11] is the sub-list for extension extendee
+	0,  // [0:11] is the sub-list for field type_name
 }
 
 func init() { file_pontoon_admin_v1_security_proto_init() }
@@ -949,6 +1081,7 @@ func file_pontoon_admin_v1_security_proto_init() {
 	if File_pontoon_admin_v1_security_proto != nil {
 		return
 	}
+	file_pontoon_admin_v1_package_proto_init()
 	file_pontoon_admin_v1_verdict_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -956,7 +1089,7 @@ func file_pontoon_admin_v1_security_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pontoon_admin_v1_security_proto_rawDesc), len(file_pontoon_admin_v1_security_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   11,
+			NumMessages:   12,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -173,7 +173,8 @@ type GetSecurityOverviewResponse struct {
 	Projects        int64 `protobuf:"varint,4,opt,name=projects,proto3" json:"projects,omitempty"`
 	Vulnerabilities int64 `protobuf:"varint,5,opt,name=vulnerabilities,proto3" json:"vulnerabilities,omitempty"`
 	// True if this node is still reading scan results, as after its start. The counts are then too low.
-	Incomplete    bool `protobuf:"varint,6,opt,name=incomplete,proto3" json:"incomplete,omitempty"`
+	Incomplete    bool          `protobuf:"varint,6,opt,name=incomplete,proto3" json:"incomplete,omitempty"`
+	Coverage      *ScanCoverage `protobuf:"bytes,7,opt,name=coverage,proto3" json:"coverage,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -248,6 +249,13 @@ func (x *GetSecurityOverviewResponse) GetIncomplete() bool {
 		return x.Incomplete
 	}
 	return false
+}
+
+func (x *GetSecurityOverviewResponse) GetCoverage() *ScanCoverage {
+	if x != nil {
+		return x.Coverage
+	}
+	return nil
 }
 
 // SecurityTotals counts images and their vulnerabilities.
@@ -512,8 +520,10 @@ func (x *ExportSecurityOverviewRequest) GetRanking() string {
 }
 
 type ExportSecurityOverviewResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Rankings      *SecurityRankings      `protobuf:"bytes,1,opt,name=rankings,proto3" json:"rankings,omitempty"`
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Rankings *SecurityRankings      `protobuf:"bytes,1,opt,name=rankings,proto3" json:"rankings,omitempty"`
+	// Set in the last message, which has no rankings.
+	Coverage      *ScanCoverage `protobuf:"bytes,2,opt,name=coverage,proto3" json:"coverage,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -555,6 +565,13 @@ func (x *ExportSecurityOverviewResponse) GetRankings() *SecurityRankings {
 	return nil
 }
 
+func (x *ExportSecurityOverviewResponse) GetCoverage() *ScanCoverage {
+	if x != nil {
+		return x.Coverage
+	}
+	return nil
+}
+
 var File_pontoon_admin_v1_security_overview_proto protoreflect.FileDescriptor
 
 const file_pontoon_admin_v1_security_overview_proto_rawDesc = "" +
@@ -571,7 +588,7 @@ const file_pontoon_admin_v1_security_overview_proto_rawDesc = "" +
 	"\aranking\x18\x02 \x01(\tR\aranking\x12\x1b\n" +
 	"\tpage_size\x18\x03 \x01(\x05R\bpageSize\x12\x1d\n" +
 	"\n" +
-	"page_token\x18\x04 \x01(\tR\tpageToken\"\xa5\x02\n" +
+	"page_token\x18\x04 \x01(\tR\tpageToken\"\xe1\x02\n" +
 	"\x1bGetSecurityOverviewResponse\x128\n" +
 	"\x06totals\x18\x01 \x01(\v2 .pontoon.admin.v1.SecurityTotalsR\x06totals\x12>\n" +
 	"\brankings\x18\x02 \x01(\v2\".pontoon.admin.v1.SecurityRankingsR\brankings\x12&\n" +
@@ -580,7 +597,8 @@ const file_pontoon_admin_v1_security_overview_proto_rawDesc = "" +
 	"\x0fvulnerabilities\x18\x05 \x01(\x03R\x0fvulnerabilities\x12\x1e\n" +
 	"\n" +
 	"incomplete\x18\x06 \x01(\bR\n" +
-	"incomplete\"\x89\x02\n" +
+	"incomplete\x12:\n" +
+	"\bcoverage\x18\a \x01(\v2\x1e.pontoon.admin.v1.ScanCoverageR\bcoverage\"\x89\x02\n" +
 	"\x0eSecurityTotals\x12\x18\n" +
 	"\aproject\x18\x01 \x01(\tR\aproject\x12\x16\n" +
 	"\x06images\x18\x02 \x01(\x03R\x06images\x12\x1e\n" +
@@ -602,9 +620,10 @@ const file_pontoon_admin_v1_security_overview_proto_rawDesc = "" +
 	"\afixable\x18\x03 \x01(\x03R\afixable\"s\n" +
 	"\x1dExportSecurityOverviewRequest\x128\n" +
 	"\x06filter\x18\x01 \x01(\v2 .pontoon.admin.v1.SecurityFilterR\x06filter\x12\x18\n" +
-	"\aranking\x18\x02 \x01(\tR\aranking\"`\n" +
+	"\aranking\x18\x02 \x01(\tR\aranking\"\x9c\x01\n" +
 	"\x1eExportSecurityOverviewResponse\x12>\n" +
-	"\brankings\x18\x01 \x01(\v2\".pontoon.admin.v1.SecurityRankingsR\brankings2\x97\x02\n" +
+	"\brankings\x18\x01 \x01(\v2\".pontoon.admin.v1.SecurityRankingsR\brankings\x12:\n" +
+	"\bcoverage\x18\x02 \x01(\v2\x1e.pontoon.admin.v1.ScanCoverageR\bcoverage2\x97\x02\n" +
 	"\x17SecurityOverviewService\x12w\n" +
 	"\x13GetSecurityOverview\x12,.pontoon.admin.v1.GetSecurityOverviewRequest\x1a-.pontoon.admin.v1.GetSecurityOverviewResponse\"\x03\x90\x02\x01\x12\x82\x01\n" +
 	"\x16ExportSecurityOverview\x12/.pontoon.admin.v1.ExportSecurityOverviewRequest\x1a0.pontoon.admin.v1.ExportSecurityOverviewResponse\"\x03\x90\x02\x010\x01BDZBgithub.com/pontoon-registry/pontoon/proto/pontoon/admin/v1;adminv1b\x06proto3"
@@ -632,29 +651,32 @@ var file_pontoon_admin_v1_security_overview_proto_goTypes = []any{
 	(*ExportSecurityOverviewRequest)(nil),  // 6: pontoon.admin.v1.ExportSecurityOverviewRequest
 	(*ExportSecurityOverviewResponse)(nil), // 7: pontoon.admin.v1.ExportSecurityOverviewResponse
 	nil,                                    // 8: pontoon.admin.v1.SecurityTotals.FindingsEntry
-	(*ScannedImage)(nil),                   // 9: pontoon.admin.v1.ScannedImage
-	(*Vulnerability)(nil),                  // 10: pontoon.admin.v1.Vulnerability
+	(*ScanCoverage)(nil),                   // 9: pontoon.admin.v1.ScanCoverage
+	(*ScannedImage)(nil),                   // 10: pontoon.admin.v1.ScannedImage
+	(*Vulnerability)(nil),                  // 11: pontoon.admin.v1.Vulnerability
 }
 var file_pontoon_admin_v1_security_overview_proto_depIdxs = []int32{
 	0,  // 0: pontoon.admin.v1.GetSecurityOverviewRequest.filter:type_name -> pontoon.admin.v1.SecurityFilter
 	3,  // 1: pontoon.admin.v1.GetSecurityOverviewResponse.totals:type_name -> pontoon.admin.v1.SecurityTotals
 	4,  // 2: pontoon.admin.v1.GetSecurityOverviewResponse.rankings:type_name -> pontoon.admin.v1.SecurityRankings
-	8,  // 3: pontoon.admin.v1.SecurityTotals.findings:type_name -> pontoon.admin.v1.SecurityTotals.FindingsEntry
-	3,  // 4: pontoon.admin.v1.SecurityRankings.projects:type_name -> pontoon.admin.v1.SecurityTotals
-	9,  // 5: pontoon.admin.v1.SecurityRankings.images:type_name -> pontoon.admin.v1.ScannedImage
-	5,  // 6: pontoon.admin.v1.SecurityRankings.vulnerabilities:type_name -> pontoon.admin.v1.WidespreadVulnerability
-	10, // 7: pontoon.admin.v1.WidespreadVulnerability.vulnerability:type_name -> pontoon.admin.v1.Vulnerability
-	0,  // 8: pontoon.admin.v1.ExportSecurityOverviewRequest.filter:type_name -> pontoon.admin.v1.SecurityFilter
-	4,  // 9: pontoon.admin.v1.ExportSecurityOverviewResponse.rankings:type_name -> pontoon.admin.v1.SecurityRankings
-	1,  // 10: pontoon.admin.v1.SecurityOverviewService.GetSecurityOverview:input_type -> pontoon.admin.v1.GetSecurityOverviewRequest
-	6,  // 11: pontoon.admin.v1.SecurityOverviewService.ExportSecurityOverview:input_type -> pontoon.admin.v1.ExportSecurityOverviewRequest
-	2,  // 12: pontoon.admin.v1.SecurityOverviewService.GetSecurityOverview:output_type -> pontoon.admin.v1.GetSecurityOverviewResponse
-	7,  // 13: pontoon.admin.v1.SecurityOverviewService.ExportSecurityOverview:output_type -> pontoon.admin.v1.ExportSecurityOverviewResponse
-	12, // [12:14] is the sub-list for method output_type
-	10, // [10:12] is the sub-list for method input_type
-	10, // [10:10] is the sub-list for extension type_name
-	10, // [10:10] is the sub-list for extension extendee
-	0,  // [0:10] is the sub-list for field type_name
+	9,  // 3: pontoon.admin.v1.GetSecurityOverviewResponse.coverage:type_name -> pontoon.admin.v1.ScanCoverage
+	8,  // 4: pontoon.admin.v1.SecurityTotals.findings:type_name -> pontoon.admin.v1.SecurityTotals.FindingsEntry
+	3,  // 5: pontoon.admin.v1.SecurityRankings.projects:type_name -> pontoon.admin.v1.SecurityTotals
+	10, // 6: pontoon.admin.v1.SecurityRankings.images:type_name -> pontoon.admin.v1.ScannedImage
+	5,  // 7: pontoon.admin.v1.SecurityRankings.vulnerabilities:type_name -> pontoon.admin.v1.WidespreadVulnerability
+	11, // 8: pontoon.admin.v1.WidespreadVulnerability.vulnerability:type_name -> pontoon.admin.v1.Vulnerability
+	0,  // 9: pontoon.admin.v1.ExportSecurityOverviewRequest.filter:type_name -> pontoon.admin.v1.SecurityFilter
+	4,  // 10: pontoon.admin.v1.ExportSecurityOverviewResponse.rankings:type_name -> pontoon.admin.v1.SecurityRankings
+	9,  // 11: pontoon.admin.v1.ExportSecurityOverviewResponse.coverage:type_name -> pontoon.admin.v1.ScanCoverage
+	1,  // 12: pontoon.admin.v1.SecurityOverviewService.GetSecurityOverview:input_type -> pontoon.admin.v1.GetSecurityOverviewRequest
+	6,  // 13: pontoon.admin.v1.SecurityOverviewService.ExportSecurityOverview:input_type -> pontoon.admin.v1.ExportSecurityOverviewRequest
+	2,  // 14: pontoon.admin.v1.SecurityOverviewService.GetSecurityOverview:output_type -> pontoon.admin.v1.GetSecurityOverviewResponse
+	7,  // 15: pontoon.admin.v1.SecurityOverviewService.ExportSecurityOverview:output_type -> pontoon.admin.v1.ExportSecurityOverviewResponse
+	14, // [14:16] is the sub-list for method output_type
+	12, // [12:14] is the sub-list for method input_type
+	12, // [12:12] is the sub-list for extension type_name
+	12, // [12:12] is the sub-list for extension extendee
+	0,  // [0:12] is the sub-list for field type_name
 }
 
 func init() { file_pontoon_admin_v1_security_overview_proto_init() }

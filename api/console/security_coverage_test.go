@@ -1,0 +1,69 @@
+package console
+
+import (
+	"net/http"
+	"net/url"
+	"strings"
+	"testing"
+
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+func TestASearchOfNoImageIsNoAllClear(t *testing.T) {
+	d := imageFixtureOn(t, newLoginHarness)
+	d.grant("user:ann", "auditor", "**")
+	d.scanned("shop/app", d.plain("shop/app", "a", "v1"), log4Shell)
+	check := func(filter, reason string) {
+		t.Helper()
+		for _, query := range []string{"?q=CVE-2021-44228&", "?show=unscanned&", "?"} {
+			p := d.get(securityPath + query + filter)
+			p.has(reason, "No image was searched")
+			p.lacks("No scanned image matches", "No vulnerabilities were found", "Critical 0", "shop")
+			if notes := d.get(securityExportPath + query + filter).csvColumns("note"); !strings.Contains(strings.Join(notes, ""), reason) {
+				t.Errorf("the export of %s has the notes %q", query, notes)
+			}
+		}
+	}
+	check("", "You are not logged in")
+	d.get(securityPath + "?show=violations").has("You are not logged in")
+	d.get(packageSearchPath + "?name=log4j").has("You are not logged in")
+	d.logIn("ann")
+	check("", "Only the repositories that you can pull from")
+	d.logIn("root")
+	check("project=typo", "Images searched: 0 of 0.")
+}
+
+func TestASearchCountsTheImagesThatItCannotDecide(t *testing.T) {
+	d := newActionFixture(t)
+	d.scanned("bank/app", d.plain("bank/app", "a"))
+	d.plain("shop/app", "new")
+	for name, report := range map[string]*metav1.Report{
+		"unsupported": {Outcome: metav1.ScanOutcome_SCAN_OUTCOME_UNSCANNABLE},
+		"truncated":   {Outcome: metav1.ScanOutcome_SCAN_OUTCOME_DONE, Omitted: 1},
+	} {
+		d.command(&metav1.Command{Kind: &metav1.Command_PutReport{PutReport: &metav1.PutReport{
+			Repository: "shop/app", Digest: packedDigest(d.plain("shop/app", name)).Bytes(), Scanner: "trivy", Report: report,
+		}}})
+	}
+	for _, query := range []string{"?q=CVE-1&", "?"} {
+		d.get(securityPath+query).has("Only the repositories", "Images searched: 1 of 3. Not scanned: 1. Not supported by any scanner: 1.",
+			"least severe vulnerabilities: 1.")
+		d.get(securityPath + query + "project=shop").lacks("Only the repositories")
+	}
+}
+
+func TestTheVulnerabilitySearchUnderstandsOrRejectsItsText(t *testing.T) {
+	d := newActionFixture(t)
+	d.scanned("shop/app", d.plain("shop/app", "a"), log4Shell, vulnerable("odd, ID", "libwebp7", metav1.Severity_SEVERITY_LOW))
+	find := func(text string) testPage { return d.get(securityPath + "?q=" + url.QueryEscape(text)) }
+	for _, text := range []string{"log4j-core@1.0", "pkg:maven/org.apache.logging.log4j/log4j-core", "libwebp", "libwe*", "odd, ID"} {
+		find(text).lists("shop/app")
+	}
+	find("log4j-core@1.1").has("No scanned image matches")
+	for _, text := range []string{
+		"CVE-2021-44228,CVE-2021-45046", "CVE-2021-44228 log4j", "CVE-2021", "CVE-2021-*", "log4j<2.17", "log4j,xz", "pkg:log4j",
+		"https://example.com/CVE-2021-44228",
+	} {
+		find(text).wantStatus(http.StatusBadRequest)
+	}
+}

@@ -1,0 +1,39 @@
+package pkgindex
+
+import (
+	"crypto/sha256"
+	"fmt"
+	"slices"
+
+	"github.com/pontoon-registry/pontoon/cmd/internal/sbom"
+	"github.com/pontoon-registry/pontoon/meta"
+)
+
+// placeReport marks the source that has the vulnerable packages of an image's scan reports.
+const placeReport = "report"
+
+// imageSources has the sources of a manifest's packages.
+type imageSources struct {
+	isImage bool
+	all     []meta.PackageSource
+	// reported has the packages of the source at placeReport, which has no blob.
+	reported []sbom.Package
+}
+
+func sourcesOf(v *meta.View, name meta.ManifestName) (s imageSources, err error) {
+	s.all, s.isImage, err = v.PackageSources(name)
+	if err != nil || !s.isImage {
+		return s, err
+	}
+	s.reported, err = v.ReportedPackages(name)
+	if len(s.reported) > 0 {
+		slices.SortFunc(s.reported, sbom.Compare)
+		hash := sha256.New()
+		for _, p := range s.reported {
+			fmt.Fprint(hash, encodePackage(p))
+		}
+		// The prefix keeps the key apart from the digest of any blob that somebody could push.
+		s.all = append(s.all, meta.PackageSource{Digest: meta.Digest(hash.Sum([]byte(placeReport))), Place: placeReport})
+	}
+	return s, err
+}

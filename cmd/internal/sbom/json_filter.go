@@ -1,0 +1,116 @@
+package sbom
+
+import (
+	"cmp"
+	"errors"
+	"io"
+	"slices"
+	"strings"
+)
+
+var errSeveral = errors.New("the file has several JSON documents: attach each one separately")
+
+// parseSingleJSON parses a JSON object. It rejects a file with further objects, whose packages a search would miss.
+func (p *parser) parseSingleJSON(r io.Reader) error {
+	filter := &jsonFilter{r: r}
+	if err := p.parseJSON(filter); err != nil {
+		return err
+	}
+	_, err := io.Copy(io.Discard, filter)
+	if filter.objects > 1 {
+		return cmp.Or(err, errSeveral)
+	}
+	return err
+}
+
+// usedKeys has the keys whose values the parser reads, in envelopes, CycloneDX, SPDX 2 and SPDX 3. Like encoding/json, it ignores case.
+var usedKeys = keySet(`dsseEnvelope payload predicate Data
+
+	metadata component components type group name version purl licenses license id expression evidence properties value
+
+	packages versionInfo primaryPackagePurpose sourceInfo licenseConcluded licenseDeclared externalRefs referenceLocator
+	hasExtractedLicensingInfos licenseId
+
+	@context @graph @id @type spdxId element rootElement from to relationshipType externalIdentifier identifier
+	software_packageVersion software_packageUrl software_primaryPurpose software_sourceInfo simplelicensing_licenseExpression
+	expandedlicensing_member expandedlicensing_subjectLicense expandedlicensing_subjectExtendableLicense`)
+
+// maxKey exceeds the length of all usedKeys.
+const maxKey = 48
+
+func keySet(keys string) map[string]bool {
+	set := map[string]bool{}
+	for key := range strings.FieldsSeq(strings.ToLower(keys)) {
+		set[key] = true
+	}
+	return set
+}
+
+// jsonFilter replaces the values of unused keys with 0, so that neither their size nor their content can reject a document.
+type jsonFilter struct {
+	r io.Reader
+	// objects counts the top-level objects. The decoder cannot, because it stops at the payload of an envelope.
+	objects, depth    int
+	inString, escaped bool
+	// key is the start of the last string, in lower case.
+	key []byte
+	// dropDepth is the depth of the member whose value is being dropped, or 0. replaced is true once its 0 has been written.
+	dropDepth int
+	replaced  bool
+}
+
+func (f *jsonFilter) Read(b []byte) (kept int, err error) {
+	for kept == 0 && err == nil && len(b) > 0 {
+		var n int
+		n, err = f.r.Read(b)
+		for _, c := range b[:n] {
+			wasDropping := f.dropDepth > 0
+			f.advance(c)
+			if wasDropping && f.dropDepth > 0 {
+				if f.replaced {
+					continue
+				}
+				c, f.replaced = '0', true
+			}
+			b[kept] = c
+			kept++
+		}
+	}
+	return kept, err
+}
+
+func (f *jsonFilter) advance(c byte) {
+	switch {
+	case f.escaped:
+		f.escaped = false
+	case c == '"':
+		f.inString = !f.inString
+		if f.inString {
+			f.key = f.key[:0]
+		}
+	case f.inString:
+		f.escaped = c == '\\'
+		if 'A' <= c && c <= 'Z' {
+			c += 'a' - 'A'
+		}
+		if len(f.key) < maxKey {
+			f.key = append(f.key, c)
+		}
+	case c == '{', c == '[':
+		if f.depth == 0 {
+			f.objects++
+		}
+		f.depth++
+	case c == '}', c == ']', c == ',':
+		if f.depth == f.dropDepth {
+			f.dropDepth = 0
+		}
+		if c != ',' {
+			f.depth--
+		}
+	case c == ':' && f.dropDepth == 0:
+		if !usedKeys[string(f.key)] && !slices.Contains(f.key, '\\') {
+			f.dropDepth, f.replaced = f.depth, false
+		}
+	}
+}
