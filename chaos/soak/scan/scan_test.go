@@ -154,7 +154,7 @@ func trivyScans(t *testing.T, secure bool) {
 	image, err := harness.PushLayers(ctx, client, "team/app", "v1", "", vulnerableLayer(t, "v1.0.0"), tarOfFiles(t, map[string]string{
 		"etc/debian_version": "12.5\n",
 		"var/lib/dpkg/status": "Package: drip\nStatus: install ok installed\nArchitecture: amd64\nVersion: 1.0-1\n\n" +
-			"Package: sound\nStatus: install ok installed\nArchitecture: amd64\nVersion: 2:3.0-4\n\n",
+			"Package: sound\nSource: orchestra\nStatus: install ok installed\nArchitecture: amd64\nVersion: 2:3.0-4\n\n",
 		"usr/share/doc/sound/copyright": "License: MIT\n",
 	}))
 	if err != nil {
@@ -188,6 +188,7 @@ func trivyScans(t *testing.T, secure bool) {
 // checkTrivyPackages finds a package without a vulnerability, and downloads Trivy's list after a garbage collection.
 func checkTrivyPackages(t *testing.T, n *harness.Node, client *harness.Client, user harness.Account) {
 	n.WaitForOutput("2:3.0-4", "package", "search", "sound", "--license", "MIT")
+	n.WaitForOutput("sound (orchestra)", "package", "search", "pkg:deb/debian/orchestra@3.0")
 	n.MustCLI("gc", "run")
 	n.MustCLI("gc", "verify")
 	console := harness.NewConsoleClient(t)
