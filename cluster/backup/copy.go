@@ -280,6 +280,7 @@ func (c Copier) copyObject(ctx context.Context, name string) error {
 }
 
 // putCopy creates an object in the second archive. If it exists with other content, putCopy returns that and blobs.ErrExists.
+// An unreadable object has no content.
 func (c Copier) putCopy(ctx context.Context, name string, body []byte) ([]byte, error) {
 	putErr := c.To.Put(ctx, name, body)
 	if putErr != nil && !errors.Is(putErr, blobs.ErrExists) {
@@ -287,6 +288,8 @@ func (c Copier) putCopy(ctx context.Context, name string, body []byte) ([]byte, 
 	}
 	stored, err := c.To.Get(ctx, name)
 	switch {
+	case putErr != nil && blobs.IsUnreadable(err):
+		return nil, putErr
 	case err != nil && !errors.Is(err, blobs.ErrCorrupt):
 		return nil, fmt.Errorf("read the copy of a backup back: %w", err)
 	case bytes.Equal(stored, body):

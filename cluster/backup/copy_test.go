@@ -6,6 +6,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pontoon-registry/pontoon/blobs"
+	"github.com/pontoon-registry/pontoon/blobs/blobstest"
 	"github.com/pontoon-registry/pontoon/blobs/mem"
 )
 
@@ -105,6 +107,23 @@ func TestADamagedOriginalDoesNotReplaceItsCopy(t *testing.T) {
 			t.Errorf("CopySnapshots = %v, want ErrAltered", err)
 		}
 		c.check(Copier{From: c.second}.verifyOriginal(t.Context(), folder))
+	})
+}
+
+func TestAnUnreadableCopyIsReplaced(t *testing.T) {
+	withCopier(t, func(t *testing.T, c *copyFixture) {
+		names := []string{c.archiveWrite(1), c.rows()[0].GetName() + chunkName(0)}
+		c.expectCurrent()
+		for _, name := range names {
+			c.second.Change(name, flipLastByte)
+			c.To = blobstest.NewFaultyArchive(c.second, blobstest.Fault{Action: "get", N: 1, Before: blobs.ErrUnavailable})
+			if err := c.copyObject(t.Context(), name); !errors.Is(err, blobs.ErrUnavailable) {
+				t.Errorf("during an outage: got %v", err)
+			}
+			c.To = blobstest.NewFaultyArchive(c.second, blobstest.Fault{Action: "get", N: 1, Before: errors.New("bad sector")})
+			c.check(c.copyObject(t.Context(), name))
+			c.expectCurrent()
+		}
 	})
 }
 

@@ -34,7 +34,7 @@ func (d *drill) lose(ctx context.Context, op model.Op) error {
 		d.complete = false
 		res, listErr := d.regions().ListRegions(ctx, &adminv1.ListRegionsRequest{})
 		if listErr != nil || slices.ContainsFunc(res.GetStores(), func(s *adminv1.RegionStore) bool { return s.GetState() == "draining" }) {
-			return errors.Join(fmt.Errorf("an accepted removal has not finished: %v", res), listErr)
+			return errors.Join(fmt.Errorf("an accepted removal has not finished: %v", res), listErr, d.jobProblems(ctx))
 		}
 	}
 	if err != nil || !promised {
@@ -48,6 +48,17 @@ func (d *drill) lose(ctx context.Context, op model.Op) error {
 		return fmt.Errorf("recover: %w", err)
 	}
 	return d.checkContent(ctx)
+}
+
+// jobProblems returns the problems in the status, which explain a failure.
+func (d *drill) jobProblems(ctx context.Context) error {
+	status, err := site.API(d.client, adminv1connect.NewStatusServiceClient).GetStatus(ctx, &adminv1.GetStatusRequest{})
+	for _, job := range status.GetJobs() {
+		if len(job.GetProblems()) > 0 {
+			err = errors.Join(err, errors.New(job.String()))
+		}
+	}
+	return err
 }
 
 // verify runs `pontoon storage verify`. A preview must find damage without it, unless only reading a file shows the damage.
