@@ -54,6 +54,13 @@ func remotesFeature() Feature {
 			}
 			return ops
 		},
+		Settle: func(s *Site) {
+			for _, r := range s.Remotes {
+				if r.Revoked { // The status asks for a new password.
+					s.world.Disrupted["remotes"] = true
+				}
+			}
+		},
 		DeleteProject: func(s *Site, project string) { deleteKeysOf(s.Remotes, project) },
 	}
 }
