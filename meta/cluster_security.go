@@ -27,7 +27,10 @@ func (a Access) TOTPLevel(own string) string {
 // only a node's own setting applies, so that an operator can allow local logins on one node while the identity provider is down.
 func (a Access) InheritsLocalDisabled(standby bool) bool {
 	settings := a.system.GetSettings()
-	return settings.GetLocalDisabled() && (standby || settings.GetInherited() || awaitsFirstLeader(a.system))
+	leaderLacksIt := settings.GetInherited() && !slices.ContainsFunc(settings.GetSecurity(), func(s *metav1.NamedSetting) bool {
+		return s.GetName() == "auth.local.disabled" && s.GetValue() == "true"
+	})
+	return settings.GetLocalDisabled() && (standby || leaderLacksIt || awaitsFirstLeader(a.system))
 }
 
 // awaitsFirstLeader reports whether no term has been opened since a failover.
@@ -57,11 +60,11 @@ func (t cluster) inheritsSafeguards() bool {
 	return system.GetVersion() >= versionOfScaling && (awaitsFirstLeader(system) || system.GetSettings().GetInherited())
 }
 
-// inheritSafeguards makes s at least as strict as former. The inheritance ends once a leader's own settings are that strict.
-func inheritSafeguards(s, former *metav1.Settings) {
-	own := proto.CloneOf(s)
+// inheritSafeguards makes s at least as strict as the stored settings. The inheritance ends once a leader's own are that strict.
+func inheritSafeguards(s *metav1.Settings, system *metav1.System) {
+	own, former := proto.CloneOf(s), system.GetSettings()
 	s.RequireTotp = stricterTOTP(s.GetRequireTotp(), former.GetRequireTotp())
-	s.LocalDisabled = s.GetLocalDisabled() || former.GetLocalDisabled()
+	s.LocalDisabled = s.GetLocalDisabled() || Access{system: system}.InheritsLocalDisabled(false)
 	s.ForbidPublic = s.GetForbidPublic() || former.GetForbidPublic()
 	if !s.GetForbidPublic() { // which includes pushes
 		s.ForbidAnonymousPush = s.GetForbidAnonymousPush() || former.GetForbidAnonymousPush()

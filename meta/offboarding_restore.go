@@ -31,6 +31,7 @@ func (t accounts) recordRevokedCreator(subject, repositories, authority string) 
 func (t accounts) revokeCreatorInScope(subject, repositories string) error {
 	switch {
 	case repositories == "":
+		return nil
 	case checkName(metav1.Noun_NOUN_POLICY, "subject", subject) != nil || policy.CheckPattern(repositories) != nil:
 		return invalid(metav1.Noun_NOUN_POLICY, "revocation: expected a subject and a repository pattern")
 	case t.tx.rights.Allows(policy.Administer, policy.Everything):
@@ -40,6 +41,7 @@ func (t accounts) revokeCreatorInScope(subject, repositories string) error {
 	default:
 		return fromPolicyError(t.tx.rights, t.may(policy.Administer, repositories))
 	}
+	t.tx.recordRevokedLogins(repositories, subject)
 	return nil
 }
 

@@ -12,7 +12,7 @@ import (
 const (
 	rangeRemote       byte = 0x64 // name remote -> Remote
 	rangeRemoteUser   byte = 0x65 // name remote, name user -> nothing: a proxy or a mirror that uses the remote
-	rangeRevokedLogin byte = 0x66 // name remote, name issuer -> Stamp: the revocation of a password or client key
+	rangeRevokedLogin byte = 0x66 // name scope, name issuer, u64 period of the name -> Stamp of a revocation, with the issuer as actor
 )
 
 // remoteFeature declares the commands, key ranges and events of remote registries.
@@ -203,7 +203,7 @@ func (t remotes) put(c *metav1.PutRemote) (*metav1.Result, error) {
 		return nil, err
 	}
 	t.recordIssuers(old, row)
-	t.recordRevokedLogin(old, row)
+	t.recordRevokedIssuers(old, row)
 	row.Changed = t.tx.stamp()
 	t.tx.put(nameKey(nil, rangeRemote, name), row)
 	t.tx.event(&metav1.Event{Action: action, Repository: RemoteOwners(name), Subject: t.eventSubject(row)})

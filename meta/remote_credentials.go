@@ -72,19 +72,47 @@ func sealedValues(row *metav1.Remote) (values [][]byte) {
 	return values
 }
 
-// RemoteIssuers returns the changes in which subjects supplied the present password or client key of a remote. For a value from
-// before version 12, it returns the last change.
+// RemoteIssuers returns the changes in which subjects supplied the present password or client key of a remote, unless it is revoked.
+// For a value from before version 12, it infers the issuer from the last change.
 func RemoteIssuers(row *metav1.Remote) []*metav1.Stamp {
-	c := row.GetClientCertificate()
-	return slices.Concat(issuersOf(row, row.GetSealed(), row.GetPasswordIssuers()), issuersOf(row, c.GetSealedKey(), c.GetKeyIssuers()))
+	return slices.Concat(remotePassword(row).validIssuers(), remoteClientKey(row).validIssuers())
 }
+
+// remoteSecret is the password or the client key of a remote.
+type remoteSecret struct {
+	sealed  []byte
+	issuers []*metav1.Stamp
+}
+
+// remoteSecretField is remotePassword or remoteClientKey.
+type remoteSecretField func(*metav1.Remote) remoteSecret
+
+func remotePassword(row *metav1.Remote) remoteSecret {
+	return remoteSecret{row.GetSealed(), issuersOf(row, row.GetSealed(), row.GetPasswordIssuers())}
+}
+
+func remoteClientKey(row *metav1.Remote) remoteSecret {
+	c := row.GetClientCertificate()
+	return remoteSecret{c.GetSealedKey(), issuersOf(row, c.GetSealedKey(), c.GetKeyIssuers())}
+}
+
+// validIssuers returns the issuers, or nil if the secret is revoked.
+func (s remoteSecret) validIssuers() []*metav1.Stamp {
+	if hasRevokedMarker(s.issuers) {
+		return nil
+	}
+	return s.issuers
+}
+
+// isInferredIssuer reports whether an issuer is only known to have edited the remote. Such a stamp has no time.
+func isInferredIssuer(issuer *metav1.Stamp) bool { return issuer.GetWallTime() == 0 }
 
 func issuersOf(row *metav1.Remote, sealed []byte, recorded []*metav1.Stamp) []*metav1.Stamp {
 	switch {
 	case len(sealed) == 0:
 		return nil
 	case len(recorded) == 0:
-		return []*metav1.Stamp{row.GetChanged()}
+		return []*metav1.Stamp{{Index: row.GetChanged().GetIndex(), Actor: row.GetChanged().GetActor()}}
 	}
 	return recorded
 }

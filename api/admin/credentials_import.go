@@ -49,8 +49,10 @@ func (s credentialService) ImportCredentials(
 		return nil, err
 	}
 	err = job.view(ctx, func(v callerView) (err error) {
-		placeholders = filter(placeholders, v.Access().AcceptsPlaceholder)
-		changes, err = job.plan(ctx, v, changes)
+		if changes, err = job.plan(ctx, v, changes); err != nil {
+			return err
+		}
+		placeholders, err = job.planPlaceholders(v.Access(), placeholders, changes)
 		return err
 	})
 	if err != nil || req.GetDryRun() {
@@ -60,6 +62,33 @@ func (s credentialService) ImportCredentials(
 		return nil, err
 	}
 	return job.out, proposeInBatches(ctx, job.ledger, placeholders, addingPlaceholders)
+}
+
+// planPlaceholders returns the placeholders that can be added, and warns about the users who get no account for their subject.
+func (j credentialImport) planPlaceholders(
+	access meta.Access, all []*metav1.NoteAccount, changes []*metav1.CredentialChange,
+) (accepted []*metav1.NoteAccount, _ error) {
+	imported := map[string]bool{}
+	for _, change := range changes {
+		imported[change.GetAccount().GetId()] = true
+	}
+	var rejected []string
+	for _, note := range all {
+		switch holder, err := access.Holder(note.GetAccount()); {
+		case err != nil:
+			return nil, err
+		case access.AcceptsPlaceholder(note):
+			accepted = append(accepted, note)
+		case holder == "" && !imported[note.GetAccount().GetId()]:
+			rejected = append(rejected, note.GetSubject())
+		}
+	}
+	reason := "they are invalid, in use or were deleted. Remove their roles, or check who logs in with them"
+	if access.Identities() != nil {
+		reason = "the upgrade is not finalized. Finalize it, and import again"
+	}
+	j.warn("these names are not tied to their OIDC subjects and can give their roles to another person, because "+reason, rejected)
+	return accepted, nil
 }
 
 func addingPlaceholders(notes ...*metav1.NoteAccount) *metav1.Command {

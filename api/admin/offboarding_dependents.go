@@ -33,7 +33,7 @@ type dependent struct {
 	// automation is set for a mirror or webhook, and trust for a mapping.
 	automation *metav1.AutomationName
 	trust      *metav1.Trust
-	// revokedRemote is a remote without the secrets that the subject stored.
+	// revokedRemote is a remote in which the secrets that the subject stored are revoked.
 	revokedRemote *metav1.Remote
 }
 
@@ -281,7 +281,8 @@ func dependentWarnings(subject string, all []dependent) (out []string) {
 	report(dependentMirror, "replication rules that keep running, and whose remote "+subject+" may have chosen", dependentActive)
 	report(dependentWebhook, "webhooks that keep running, and whose receiver "+subject+" may have chosen", dependentActive)
 	report(dependentRemote, "remotes whose login "+subject+" may know (change it in the other registry)", dependentActive)
-	report(dependentRemote, "remotes that stop until they get a new login (also end the old one in the other registry)", dependentRevoked)
+	report(dependentRemote, "remotes that stop until they get a different login "+
+		"(replace it in the files that you apply, and end the old one in the other registry)", dependentRevoked)
 	report(dependentLink, "users with a valid password link that "+subject+" has seen (`pontoon user reset NAME` replaces it)",
 		dependentActive)
 	report(dependentUser, "users that "+subject+" created or reset (check that the right person has each account)", dependentActive)

@@ -132,6 +132,8 @@ func (a accounts) selectConfirmations(req *adminv1.ConfirmUsersRequest) (all []*
 			c.Outcome, c.Detail = outcomeSkipped, c.old.GetSource()+" is not in this node's configuration"
 		case source != "" && c.old.GetExpired():
 			c.Outcome, c.Detail = outcomeSkipped, "left the directory over a day ago, so only a confirmation by name applies"
+		case source != "" && source != policy.SourceLDAP && meta.LoginOverdue(c.old, time.Now().UnixNano()):
+			c.Outcome, c.Detail = outcomeSkipped, "did not log in after a confirmation or move, so only a confirmation by name applies"
 		}
 		all = append(all, c)
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"testing"
+	"time"
 
 	"github.com/pontoon-registry/pontoon/meta"
 	"github.com/pontoon-registry/pontoon/meta/policy"
@@ -97,6 +98,18 @@ func TestConfirmedOIDCUserGetsTheIDOfTheNextLogin(t *testing.T) {
 	if f.logIn("ann", "corp", "3") == nil {
 		t.Error("a second person has taken the name")
 	}
+}
+
+func TestConfirmationOfASourceSkipsOverdueNames(t *testing.T) {
+	const overdue = int64((meta.AwaitLoginDays + 1) * 24 * time.Hour)
+	f, _ := newIdentityFixture(t)
+	f.clock.Add(-overdue)
+	f.mustLogIn("ann", "corp", "1")
+	f.want("root", "ConfirmUsers", "{'allFrom':'corp'}", "'outcome':'changed'")
+	f.clock.Add(overdue)
+	f.want("root", "ConfirmUsers", "{'allFrom':'corp'}", "'outcome':'skipped'", "did not log in")
+	f.want("root", "ConfirmUsers", "{'names':['ann']}", "'outcome':'changed'")
+	f.mustLogIn("ann", "corp", "2")
 }
 
 func TestOffboardingFollowsThePersonAndNotTheName(t *testing.T) {

@@ -127,11 +127,15 @@ func encodeCertificates(all ...*x509.Certificate) (text []byte) {
 
 // clientKey returns the decrypted client key, or nil if the remote has none.
 func (r *Remotes) clientKey(row *metav1.Remote) ([]byte, error) {
+	if meta.RemoteKeyRevoked(row) {
+		return nil, fmt.Errorf("the client key of remote %s was revoked with the user who stored it: upload a different key", row.GetName())
+	}
+	return r.decryptClientKey(row)
+}
+
+func (r *Remotes) decryptClientKey(row *metav1.Remote) ([]byte, error) {
 	if row.GetClientCertificate() == nil {
 		return nil, nil
-	}
-	if meta.RemoteKeyRevoked(row) {
-		return nil, fmt.Errorf("the client key of remote %s was revoked with the user who stored it: upload a new one", row.GetName())
 	}
 	key, _, err := r.cfg.Keys.Unseal(keyPurpose(row), row.GetClientCertificate().GetSealedKey())
 	if err != nil {

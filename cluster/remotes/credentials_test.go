@@ -303,17 +303,20 @@ func TestIssuersAreRecordedUntilTheSecretChanges(t *testing.T) {
 
 func TestRemoteWithARevokedSecretDoesNotConnect(t *testing.T) {
 	withHarness(t, remotetest.Options{}, func(w *harness) {
-		for _, settings := range []string{certificateSettings(issue(trusttest.New(w.t, "clients", nil))), `user: "u" password: "one"`} {
+		newKey := func() string { return certificateSettings(issue(trusttest.New(w.t, "clients", nil))) }
+		for _, secrets := range [][2]string{{newKey(), newKey()}, {`user: "u" password: "one"`, `password: "two"`}} {
+			settings, replacement := secrets[0], secrets[1]
 			w.must(w.set("hub", settings))
 			row := meta.RevokeRemoteLogin(w.row("hub"), func(*metav1.Stamp) bool { return true })
 			put := &metav1.PutRemote{Remote: row, Revision: row.GetChanged().GetIndex()}
 			_, err := w.Propose(w.t.Context(), &metav1.Command{Kind: &metav1.Command_PutRemote{PutRemote: put}})
 			w.must(err)
+			w.must(w.set("hub", settings)) // as the next apply does
 			_, err = w.nodes[1].Client(w.t.Context(), "hub")
 			if !errors.Is(err, remote.ErrDenied) || !strings.Contains(err.Error(), "was revoked") {
 				t.Errorf("%.20s: got %v", settings, err)
 			}
-			w.must(w.set("hub", settings))
+			w.must(w.set("hub", replacement))
 			_, err = w.nodes[1].Client(w.t.Context(), "hub")
 			w.must(err)
 			w.must(w.set("hub", `client_certificate: ""`))

@@ -117,12 +117,13 @@ func (r *Remotes) HasSecret(row *metav1.Remote, field, value string) bool {
 	return err == nil && subtle.ConstantTimeCompare([]byte(stored), given) == 1
 }
 
+// secret also returns a revoked value, so that supplying it again is no change.
 func (r *Remotes) secret(row *metav1.Remote, field string) (string, error) {
 	switch field {
 	case "password":
-		return r.password(row)
+		return r.decryptPassword(row)
 	case "client_key":
-		key, err := r.clientKey(row)
+		key, err := r.decryptClientKey(row)
 		return string(key), err
 	}
 	return row.GetEcr().GetExternalId(), nil

@@ -25,8 +25,12 @@ func sealPurpose(row *metav1.Remote) string {
 
 func (r *Remotes) password(row *metav1.Remote) (string, error) {
 	if meta.RemotePasswordRevoked(row) {
-		return "", fmt.Errorf("the password of remote %s was revoked with the user who stored it: set a new password", row.GetName())
+		return "", fmt.Errorf("the password of remote %s was revoked with the user who stored it: set a different password", row.GetName())
 	}
+	return r.decryptPassword(row)
+}
+
+func (r *Remotes) decryptPassword(row *metav1.Remote) (string, error) {
 	if len(row.GetSealed()) == 0 {
 		return "", nil
 	}

@@ -63,7 +63,8 @@ func (c *Config) checkAuth(p *parser) {
 		p.problem("auth.htpasswd.path", "is missing: set it to a file created with `htpasswd -Bc FILE USER`")
 	}
 	if c.Auth.LocalDisabled && slices.Equal(c.Auth.methods, []string{"local"}) {
-		p.problem("auth.local.disabled", "leaves no way to log in: also configure auth.ldap or auth.oidc")
+		// This is no error, because it is the first step in relaxing the setting after a failover.
+		p.warn("auth.local.disabled", "leaves no way to log in: also configure auth.ldap or auth.oidc, or remove the setting")
 	}
 	if c.Auth.Has("ldap") {
 		p.addKeyedErrors(c.Auth.LDAP.Validate())

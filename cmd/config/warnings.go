@@ -67,8 +67,12 @@ func (p *parser) warnOfUnits(keys []key) {
 				p.problems[rejected].Text += "; " + warning
 				continue
 			}
-			p.notice(p.source[key.path], key.path, "%s", warning)
-			p.warnings = append(p.warnings, p.notices[len(p.notices)-1])
+			p.warn(key.path, warning)
 		}
 	}
+}
+
+func (p *parser) warn(path, warning string) {
+	p.notice(p.source[path], path, "%s", warning)
+	p.warnings = append(p.warnings, p.notices[len(p.notices)-1])
 }

@@ -2,6 +2,7 @@ package cli
 
 import (
 	"net/http"
+	"strings"
 	"testing"
 )
 
@@ -30,6 +31,9 @@ func TestHarborUserWithASkippedSecretIsTiedToTheSubject(t *testing.T) {
 	// A repeated import does not reserve a freed name again.
 	r.do("user delete oona@example.com --remove-roles --yes")
 	r.expect(r.dump("oidc"), importOIDCSecrets+"1s", exitFailure, "4 skipped")
+	if !strings.Contains(r.output, "check who logs in with them: user:oona@example.com\n") {
+		t.Errorf("no warning names only the user who is not tied to a subject:\n%s", r.output)
+	}
 	r.signIn("newcomer", "oona@example.com", http.StatusOK)
 
 	// A secret that is imported later gets its user's groups.

@@ -41,7 +41,7 @@ func (f *offboardFlags) addTo(cmd *cobra.Command) {
 func addRevokeFlags(cmd *cobra.Command, req *adminv1.OffboardRequest) {
 	cmd.Flags().BoolVar(&req.Revoke, "revoke", false,
 		"revoke the robot credentials and password links that the user created; "+
-			"without a hand-over, also stop the user's replication rules and webhooks, and delete the logins stored in remotes")
+			"without a hand-over, also stop the user's replication rules and webhooks, and revoke the logins stored in remotes")
 	cmd.Flags().BoolVar(&req.DryRun, "dry-run", false, "show what would stop and what would keep its access, without changing anything")
 }
 

@@ -119,6 +119,7 @@ type registry struct {
 	trustChecksum reread.Sum               // of trustFiles at startup
 	reloadErr     atomic.Pointer[error]    // of the last reload of secrets and storage credentials
 	needRestart   atomic.Pointer[[]string] // the changed settings that a reload cannot apply
+	settingsWatch settingsTiming
 
 	// Shutdown.
 	draining  chan struct{} // closed when the shutdown begins

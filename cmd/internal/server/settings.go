@@ -25,9 +25,12 @@ const (
 	settingsGrace = 10 * time.Minute
 )
 
+// settingsTiming holds settingsInterval and settingsGrace. A test with several nodes shortens them, because it cannot simulate time.
+type settingsTiming struct{ interval, grace time.Duration }
+
 // watchSettings reports the differences that outlast settingsGrace as problems of the job, until ctx is done. find returns a
 // message for each difference, under a key that stays the same while the difference lasts.
-func watchSettings(ctx context.Context, find func(context.Context) map[string]string) error {
+func (r *registry) watchSettings(ctx context.Context, find func(context.Context) map[string]string) error {
 	since := map[string]time.Time{}
 	for {
 		found := find(ctx)
@@ -35,11 +38,11 @@ func watchSettings(ctx context.Context, find func(context.Context) map[string]st
 		var problems []error
 		for _, key := range slices.Sorted(maps.Keys(found)) {
 			since[key] = cmp.Or(since[key], time.Now())
-			if time.Since(since[key]) >= settingsGrace {
+			if time.Since(since[key]) >= r.settingsWatch.grace {
 				problems = append(problems, errors.New(found[key]))
 			}
 		}
-		delay := pace.Next(settingsInterval)
+		delay := pace.Next(r.settingsWatch.interval)
 		health.Done(ctx, errors.Join(problems...), time.Now().Add(delay))
 		if !pace.Sleep(ctx, delay) {
 			return nil
@@ -58,7 +61,7 @@ func (r *registry) memberDifferences(ctx context.Context) map[string]string {
 	if s := system.GetSettings(); s.GetInherited() {
 		found["failover"] = fmt.Sprintf("the former primary site was stricter than this configuration, and its rules stay in force: "+
 			"on all nodes, set auth.local.requiretotp to %s, auth.local.disabled to %t, projects.forbidpublic to %t "+
-			"and projects.forbidanonymouspush to %t",
+			"and projects.forbidanonymouspush to %t, and restart them. A second restart can then relax these settings",
 			s.GetRequireTotp(), s.GetLocalDisabled(), s.GetForbidPublic(), s.GetForbidAnonymousPush())
 	}
 	return found
@@ -66,7 +69,7 @@ func (r *registry) memberDifferences(ctx context.Context) map[string]string {
 
 // watchSharedSettings is the leader job that compares the members' settings, and keeps the record for standbys current.
 func (r *registry) watchSharedSettings(ctx context.Context, lead cluster.Leadership) error {
-	return watchSettings(ctx, func(ctx context.Context) map[string]string {
+	return r.watchSettings(ctx, func(ctx context.Context) map[string]string {
 		err := r.recordSettings(ctx, lead.Term)
 		found := r.memberDifferences(ctx)
 		if err != nil {
@@ -100,7 +103,7 @@ func (r *registry) recordSettings(ctx context.Context, term uint64) error {
 
 // watchOwnSettings is the job that compares the settings in use with the node's files and, on a standby, with the primary site.
 func (r *registry) watchOwnSettings(ctx context.Context) error {
-	return watchSettings(ctx, func(ctx context.Context) map[string]string {
+	return r.watchSettings(ctx, func(ctx context.Context) map[string]string {
 		found := r.primaryDifferences(ctx)
 		if changed := r.needRestart.Load(); changed != nil && len(*changed) > 0 {
 			found["restart"] = doctor.RestartAdvice(*changed)

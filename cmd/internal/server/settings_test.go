@@ -2,6 +2,8 @@ package server
 
 import (
 	"fmt"
+	"log/slog"
+	"net"
 	"os"
 	"path/filepath"
 	"strings"
@@ -62,4 +64,54 @@ func TestAChangedPasswordIsRecordedForStandbysWithinATerm(t *testing.T) {
 			t.Errorf("the digest changed from %s to %s, and the record is %s (%v)", before, after, recorded, err)
 		}
 	}, "REGISTRY_AUTH_HTPASSWD_PATH="+path)
+}
+
+const memberConfig = `version: 0.1
+http: {addr: '127.0.0.1:0', debug: {addr: none}}
+storage: {filesystem: {rootdirectory: DIR/store, shared: true}}
+cluster: {node: NAME, datadir: DIR/NAME, secretfile: DIR/secret, disk: {minfree: 1MiB, ballast: 0}}
+`
+
+func freeAddresses(t *testing.T, n int) (addresses []string) {
+	for range n {
+		listener, err := new(net.ListenConfig).Listen(t.Context(), "tcp", "127.0.0.1:0")
+		must(t, err)
+		defer listener.Close()
+		addresses = append(addresses, listener.Addr().String())
+	}
+	return addresses
+}
+
+func TestADifferenceBetweenMembersIsAProblemInStatus(t *testing.T) {
+	if testing.Short() {
+		t.Skip("starts nodes: make test has it")
+	}
+	dir, addresses := socketDir(t), freeAddresses(t, 4)
+	gossip, peers := addresses[:2], addresses[2:]
+	must(t, config.WriteSecret(dir+"/secret"))
+	must(t, os.Mkdir(dir+"/store", 0o700))
+	var nodes []*registry
+	for i, name := range []string{"a", "b"} {
+		process, path := testProcess(
+			"REGISTRY_CLUSTER_JOIN="+strings.Join(gossip, ","), "REGISTRY_CLUSTER_GOSSIP_ADDR="+gossip[i],
+			"REGISTRY_CLUSTER_ADDR="+peers[i], fmt.Sprintf("REGISTRY_PROJECTS_FORBIDPUBLIC=%t", name == "b"),
+		), filepath.Join(dir, name+".yml")
+		must(t, os.WriteFile(path, []byte(strings.NewReplacer("DIR", dir, "NAME", name).Replace(memberConfig)), 0o600))
+		c, err := config.Load(path, process.Host)
+		must(t, err)
+		r, err := open(t.Context(), c.Config, process, slog.New(slog.DiscardHandler))
+		must(t, err)
+		r.settings, r.settingsWatch = config.NewReread(c, path, process.Host), settingsTiming{interval: time.Second}
+		stopped := make(chan error, 1)
+		go func() { stopped <- r.run(t.Context()) }()
+		t.Cleanup(func() { must(t, <-stopped) })
+		nodes = append(nodes, r)
+	}
+	const want = `projects.forbidpublic is "false" on a, "true" on b`
+	for _, r := range nodes {
+		waitFor(t, "status reports that "+want, func() bool {
+			status, err := r.Status(t.Context())
+			return err == nil && strings.Contains(fmt.Sprint(words.JobProblems(status.GetJobs())), want)
+		})
+	}
 }

@@ -37,6 +37,7 @@ func newRegistry(c *config.Config, p Process, f *faults.Faults, log *slog.Logger
 	return &registry{
 		cfg: c, process: p, faults: f, log: log, metrics: metrics.New(), started: time.Now(),
 		onReady: func(string) {}, departure: newDeparture(), draining: make(chan struct{}),
+		settingsWatch: settingsTiming{interval: settingsInterval, grace: settingsGrace},
 	}
 }
 

@@ -60,6 +60,7 @@ func restoreBackup(s *Site, p *Prediction, op Op) {
 		}
 		s.returnRevocations()
 		s.keepCreatorsRevoked()
+		s.keepRemoteLoginsRevoked()
 		s.Content = s.backup.content
 		for key := range s.Tombstones {
 			repo, tag, _ := strings.Cut(key, ":")

@@ -64,8 +64,6 @@ func offboard(s *Site, p *Prediction, op Op) {
 		if op.N == 1 {
 			s.revokeInBackup(op)
 			s.revokeLinks(op)
-		}
-		if op.N == 1 && op.Name == "" {
 			s.revokeRemoteLogins(op)
 		}
 		for _, m := range mirrors {

@@ -14,12 +14,14 @@ const Problem = "problem"
 
 var spareRemotes = []string{"spare", "team/spare", "prod/spare"}
 
-// SpareRemote is the login of a spare remote. All logins have the same password.
+// SpareRemote is the login of a spare remote. All logins have the same password, so a change does not end a revocation.
 type SpareRemote struct {
 	User string
 	// Issuers are the subjects that have stored the password.
 	Issuers []string
 	Revoked bool
+	// In a backup, StoredLater and RevokedLater are the subjects that have since stored the password, or were revoked.
+	StoredLater, RevokedLater []string
 }
 
 // remotesFeature changes the logins of spare remotes. The remotes of caches and mirrors keep theirs.
@@ -85,6 +87,7 @@ func createRemote(s *Site, p *Prediction, op Op) {
 	}
 	p.Commit = func(Result) {
 		s.Remotes[op.Name] = &SpareRemote{User: op.Subject, Issuers: []string{s.subject(op.User)}}
+		s.noteStoredLogin(op)
 	}
 }
 
@@ -104,34 +107,61 @@ func changeRemote(s *Site, p *Prediction, op Op) {
 	op.Name = s.selectedRemote(op)
 	r := s.Remotes[op.Name]
 	s.manage(p, op, r != nil)
-	if op.Mode == "keep-password" && (r == nil || r.Revoked || r.User != op.Subject) {
+	if op.Mode == "keep-password" && (r == nil || r.User != op.Subject) {
 		p.Refuse(RemotePassword, Refused)
 	}
 	p.Commit = func(Result) {
-		if r.Revoked {
-			r.Issuers = nil
-		}
 		if op.Mode != "keep-password" {
-			r.User, r.Issuers, r.Revoked = op.Subject, append(r.Issuers, s.subject(op.User)), false
+			r.User, r.Issuers = op.Subject, append(r.Issuers, s.subject(op.User))
+			s.noteStoredLogin(op)
 		}
 	}
 }
 
-// revokeRemoteLogins deletes the passwords that Subject stored in the remotes of Project, or in all remotes.
+func (s *Site) remotesInBackup() map[string]*SpareRemote {
+	if s.backup == nil {
+		return nil
+	}
+	return s.backup.content.Remotes
+}
+
+func (s *Site) noteStoredLogin(op Op) {
+	if earlier := s.remotesInBackup()[op.Name]; earlier != nil {
+		earlier.StoredLater = append(earlier.StoredLater, s.subject(op.User))
+	}
+}
+
+// revokeRemoteLogins revokes the passwords that Subject stored in the remotes of Project, or in all remotes. With a hand-over, it
+// affects only the backup.
 func (s *Site) revokeRemoteLogins(op Op) {
+	inScope := func(name string) bool { return op.Project == "" || op.Project == projectOf(name) }
+	for name, earlier := range s.remotesInBackup() {
+		if inScope(name) {
+			earlier.RevokedLater = append(earlier.RevokedLater, op.Subject)
+		}
+	}
 	for name, r := range s.Remotes {
-		inScope := op.Project == "" || op.Project == projectOf(name)
-		if r.Revoked || !inScope || !slices.Contains(r.Issuers, op.Subject) {
+		if op.Name != "" || r.Revoked || !inScope(name) || !slices.Contains(r.Issuers, op.Subject) {
 			continue
 		}
 		r.Revoked = true
-		if s.backup == nil {
-			continue
+		if earlier := s.remotesInBackup()[name]; earlier != nil {
+			earlier.RevokedLater = append(earlier.RevokedLater, r.Issuers...)
 		}
-		isIssuer := func(subject string) bool { return slices.Contains(r.Issuers, subject) }
-		if earlier := s.backup.content.Remotes[name]; earlier != nil && slices.ContainsFunc(earlier.Issuers, isIssuer) {
-			s.backup.revoked = append(s.backup.revoked, &earlier.Revoked)
-		}
+	}
+}
+
+// keepRemoteLoginsRevoked revokes the passwords of revoked issuers in the backup that is being restored, unless they are still in use.
+func (s *Site) keepRemoteLoginsRevoked() {
+	for name, r := range s.remotesInBackup() {
+		later := s.Remotes[name]
+		r.Revoked = r.Revoked || slices.ContainsFunc(r.Issuers, func(issuer string) bool {
+			if later != nil && slices.Contains(later.Issuers, issuer) && !slices.Contains(r.StoredLater, issuer) {
+				return later.Revoked
+			}
+			return slices.Contains(r.RevokedLater, issuer)
+		})
+		r.StoredLater, r.RevokedLater = nil, nil
 	}
 }
 

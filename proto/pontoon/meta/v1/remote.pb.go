@@ -29,7 +29,6 @@ type Remote struct {
 	Url  string `protobuf:"bytes,2,opt,name=url,proto3" json:"url,omitempty"`
 	User string `protobuf:"bytes,3,opt,name=user,proto3" json:"user,omitempty"`
 	// The encrypted password, which can be decrypted only with this name, URL and user. Empty if there is no password.
-	// With a user, that means that the password was revoked.
 	Sealed []byte `protobuf:"bytes,4,opt,name=sealed,proto3" json:"sealed,omitempty"`
 	// PEM certificates that are trusted in addition to the system's CAs.
 	Ca string `protobuf:"bytes,5,opt,name=ca,proto3" json:"ca,omitempty"`
@@ -46,6 +45,7 @@ type Remote struct {
 	ClientCertificate *RemoteCertificate `protobuf:"bytes,11,opt,name=client_certificate,json=clientCertificate,proto3" json:"client_certificate,omitempty"`
 	// One entry for each subject that has supplied the present password. Apply adds the actor if sealed changes, and the
 	// proposer clears the list for a different password. Since version 12.
+	// An entry without a time is the last editor before version 12. The actor system:revoked marks the password as revoked.
 	PasswordIssuers []*Stamp `protobuf:"bytes,12,rep,name=password_issuers,json=passwordIssuers,proto3" json:"password_issuers,omitempty"`
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
@@ -232,7 +232,7 @@ type RemoteCertificate struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// PEM certificates, starting with the leaf.
 	Chain string `protobuf:"bytes,1,opt,name=chain,proto3" json:"chain,omitempty"`
-	// The encrypted PEM key, which can be decrypted only with this chain and the remote's name and URL. Empty if it was revoked.
+	// The encrypted PEM key, which can be decrypted only with this chain and the remote's name and URL.
 	SealedKey []byte `protobuf:"bytes,2,opt,name=sealed_key,json=sealedKey,proto3" json:"sealed_key,omitempty"`
 	// The leaf's subject, and its expiry in Unix seconds.
 	Subject  string `protobuf:"bytes,3,opt,name=subject,proto3" json:"subject,omitempty"`

@@ -1299,7 +1299,7 @@ type Settings struct {
 	// Set by Apply while require_totp, local_disabled, forbid_public or forbid_anonymous_push is stricter than the leader's
 	// configuration, because it was kept in a failover.
 	Inherited bool `protobuf:"varint,13,opt,name=inherited,proto3" json:"inherited,omitempty"`
-	// If true, standbys reject the logins of local users. So do all nodes while inherited is set.
+	// If true, standbys reject the logins of local users. So do all nodes while this value is inherited.
 	LocalDisabled bool `protobuf:"varint,14,opt,name=local_disabled,json=localDisabled,proto3" json:"local_disabled,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
