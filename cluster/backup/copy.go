@@ -32,6 +32,9 @@ var errBadSegment = errors.New("the segment cannot be copied")
 // errBadSnapshot is like errBadSegment, for a snapshot.
 var errBadSnapshot = errors.New("the backup cannot be copied")
 
+// errUnreadable means that the first archive responds, but does not deliver a file of a backup.
+var errUnreadable = errors.New("the original is unreadable")
+
 // Archived describes how far the log is archived. The zero value means that this is unknown.
 type Archived struct {
 	// Head is the last archived index. The entries after it, up to Through, are only clock ticks.
@@ -61,6 +64,8 @@ type Copier struct {
 	Incarnation uint64
 	// Keys decrypt the originals for verification. The copies stay encrypted.
 	Keys crypt.Keys
+	// skipsDamaged makes CopyMissing also skip damaged snapshots and unreadable originals. Otherwise it skips only damaged segments.
+	skipsDamaged bool
 }
 
 // CopyPosition is the progress of CopyNewest: the second archive can restore every index from Base to Index. The zero value is
@@ -234,10 +239,12 @@ func (c Copier) copyObjects(ctx context.Context, names []string) error {
 	group.SetLimit(copyWorkers)
 	for _, name := range names {
 		group.Go(func() error {
-			if err := c.copyObject(ctx, name); !errors.Is(err, errBadSegment) {
-				return err
+			err := c.copyObject(ctx, name)
+			damaged := errors.Is(err, errBadSnapshot) || errors.Is(err, errUnreadable)
+			if errors.Is(err, errBadSegment) || (damaged && c.skipsDamaged) {
+				return nil
 			}
-			return nil
+			return err
 		})
 	}
 	return group.Wait()
@@ -247,7 +254,11 @@ func (c Copier) copyObjects(ctx context.Context, names []string) error {
 func (c Copier) copyObject(ctx context.Context, name string) error {
 	health.Progress(ctx)
 	body, err := c.From.Get(ctx, name)
-	if p, ok := parseName(name); ok && p.First > 0 && (err == nil || errors.Is(err, blobs.ErrNotFound)) {
+	p, isBackup := parseName(name)
+	if isBackup && blobs.IsUnreadable(err) {
+		err = fmt.Errorf("%w: %w", errUnreadable, err)
+	}
+	if isBackup && p.First > 0 && (err == nil || errors.Is(err, blobs.ErrNotFound)) {
 		if err == nil {
 			err = c.verifySegment(name, body)
 		}
@@ -273,7 +284,7 @@ func (c Copier) copyObject(ctx context.Context, name string) error {
 		return err
 	}
 	kind := errBadSnapshot
-	if p, _ := parseName(name); p.First > 0 {
+	if p.First > 0 {
 		kind = errBadSegment
 	}
 	return fmt.Errorf("%w: the damaged copy of %s is locked; `pontoon backup save` supersedes it", kind, name)

@@ -82,6 +82,9 @@ func (c Copier) verifyOriginal(ctx context.Context, folder string) error {
 	if isUnusable(err) {
 		return fmt.Errorf("%w: %w", errBadSnapshot, err)
 	}
+	if blobs.IsUnreadable(err) {
+		return fmt.Errorf("%w: %w", errUnreadable, err)
+	}
 	return err
 }
 

@@ -100,7 +100,8 @@ func (a *Regional) equalize(ctx context.Context, k *Keeper, keys crypt.Keys, reg
 		if err := to.Owns(ctx); err != nil { // A damaged copy is deleted.
 			return err
 		}
-		return Copier{From: from.Archive, To: to.Archive, ClusterID: s.clusterID, Keys: keys}.copyNeeded(ctx, s)
+		// The verification replaces a damaged backup, but it waits until no copies are pending.
+		return Copier{From: from.Archive, To: to.Archive, ClusterID: s.clusterID, Keys: keys, skipsDamaged: true}.copyNeeded(ctx, s)
 	}
 	var errs []error
 	for _, r := range others { // One at a time, so that each object is fetched once.

@@ -21,6 +21,7 @@ type testRegion struct {
 	faults *blobstest.FaultyArchive
 	// down is true while the region is known to be unavailable, and foreign while another cluster owns its store.
 	down, foreign atomic.Bool
+	unreadable    atomic.Pointer[string]
 }
 
 func (r *testRegion) owns(context.Context) error {
@@ -44,7 +45,7 @@ func withRegions(t *testing.T, fn func(*testing.T, *regionalFixture)) {
 		for i := range f.regions {
 			r := &f.regions[i]
 			r.store = mem.New(0).Archive()
-			r.faults = blobstest.NewFaultyArchive(r.store)
+			r.faults = blobstest.NewFaultyArchive(unreadableArchive{r.store, &r.unreadable})
 		}
 		f.Regional = &Regional{Logger: newTestLogger(), Available: f.available}
 		w.cfg.Archive, w.cfg.PartialListings = f.Regional, true
@@ -191,6 +192,39 @@ func TestCopiesArePendingUntilAReturningRegionHasCaughtUp(t *testing.T) {
 			t.Error("copies are still pending")
 		}
 		f.expectCurrent(2)
+	})
+}
+
+// unreadableArchive cannot read the object with the given name, if that is set.
+type unreadableArchive struct {
+	blobs.Archive
+	name *atomic.Pointer[string]
+}
+
+func (a unreadableArchive) Get(ctx context.Context, name string) ([]byte, error) {
+	if bad := a.name.Load(); bad != nil && name == *bad {
+		return nil, errors.New("bad sector")
+	}
+	return a.Archive.Get(ctx, name)
+}
+
+func TestASnapshotThatNoRegionHasIntactHoldsNoOtherCopies(t *testing.T) {
+	withRegions(t, func(t *testing.T, f *regionalFixture) {
+		chunk := f.rows()[0].GetName() + chunkName(0)
+		time.Sleep(10 * time.Minute)
+		f.regions[2].down.Store(true)
+		f.write(1)
+		time.Sleep(5 * time.Second)
+		for i := range f.regions {
+			f.regions[i].store.Change(chunk, func(body []byte) []byte { return body[:i+1] })
+		}
+		f.regions[1].unreadable.Store(&chunk)
+		f.regions[2].down.Store(false)
+		time.Sleep(time.Minute)
+		if f.Pending(t.Context()) {
+			t.Error("copies are still pending")
+		}
+		f.expectCurrent(0, 1, 2)
 	})
 }
 
