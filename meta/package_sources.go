@@ -120,12 +120,12 @@ func (v *View) PackageSources(image ManifestName) (sources []PackageSource, isIm
 	return sources, true, v.err
 }
 
-// ReportedPackages returns the distinct vulnerable packages in those reports of an image that have no package list.
+// ReportedPackages returns the distinct vulnerable packages in the reports of an image.
 func (v *View) ReportedPackages(image ManifestName) (packages []pkgquery.Package, _ error) {
 	seen := map[pkgquery.Package]bool{}
 	for _, scanner := range v.scanners() {
 		report := v.report(image.Digest, scanner.GetName())
-		if totalFindings(report) == 0 || len(report.GetPackages()) > 0 || !appliesTo(scanner.GetRepositories(), image.Repository) {
+		if totalFindings(report) == 0 || !appliesTo(scanner.GetRepositories(), image.Repository) {
 			continue
 		}
 		prefix := reportKey(nil, rangeFinding, image.Digest, scanner.GetName())

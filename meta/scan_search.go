@@ -93,7 +93,7 @@ type imageSearch struct {
 // Images returns a page of the images, tagged or not, in the repositories that the caller may pull from, sorted by
 // repository and digest. Exemptions are evaluated at the wall time now.
 func (b Browser) Images(q ImageQuery, now int64) (Page[FoundImage], error) {
-	filter, err := b.v.newFindingFilter(q)
+	filter, err := newFindingFilter(q)
 	if err != nil {
 		return Page[FoundImage]{}, err
 	}

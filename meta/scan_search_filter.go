@@ -20,20 +20,17 @@ type PackageAliases interface {
 
 // SearchedPackages validates ImageQuery.Text, and returns the packages that it selects. The result is nil if the text is empty,
 // or can only be the ID of a vulnerability.
-func (v *View) SearchedPackages(text string) (*pkgquery.Query, error) {
+func SearchedPackages(text string) (*pkgquery.Query, error) {
 	text = strings.TrimSpace(text)
 	if len(text) > 2*maxName || (text != "" && searchWords(stripTitle(text)) == "") {
 		return nil, invalid(metav1.Noun_NOUN_SCANNER,
 			"search: got %.80q, expected the ID of a vulnerability or the name of a package, such as CVE-2024-3094 or openssl", text)
 	}
-	q, err := pkgquery.ParseVulnerability(Line(stripTitle(text), len(text)))
-	switch {
-	case err == nil:
-		return q, nil
-	case !hasNUL(text) && v.has(nameKey(nil, rangeFirstSeen, text)): // a scanner may use any text as an ID
-		return nil, nil
+	q, err := pkgquery.ParseVulnerability(Line(text, len(text)))
+	if err != nil {
+		return nil, Refuse(metav1.Kind_KIND_INVALID, metav1.Noun_NOUN_SCANNER, "%w", err)
 	}
-	return nil, Refuse(metav1.Kind_KIND_INVALID, metav1.Noun_NOUN_SCANNER, "%w", err)
+	return q, nil
 }
 
 // findingFilter selects vulnerabilities by their ID, their package and their lowest severity.
@@ -49,8 +46,8 @@ type findingFilter struct {
 	names    map[string]bool
 }
 
-func (v *View) newFindingFilter(q ImageQuery) (findingFilter, error) {
-	packages, err := v.SearchedPackages(q.Text)
+func newFindingFilter(q ImageQuery) (findingFilter, error) {
+	packages, err := SearchedPackages(q.Text)
 	f := findingFilter{
 		severity: q.Severity, words: searchWords(stripTitle(q.Text)), packages: packages, aliases: q.Aliases, names: map[string]bool{},
 	}

@@ -12,6 +12,7 @@ import (
 
 // newServices creates all services of the admin API.
 func newServices(c Config) []service {
+	overviews := make(overviewSlots, maxOverviews)
 	history := historyService{c.Ledger, c.NoDelete, c.Lifecycle, signatureMerger{c.Ledger, c.Store, c.Pusher}}
 	images := anatomy.NewSource(c.Store)
 	return []service{
@@ -61,8 +62,8 @@ func newServices(c Config) []service {
 		serve(adminv1connect.NewRepositoryServiceHandler)(&repositoryService{history, images, c.ReadOnly}),
 		serve(adminv1connect.NewResumeServiceHandler)(resumeService{c.Ledger, c.Sides, c.Members}),
 		serve(adminv1connect.NewRetentionServiceHandler)(retentionService{history}),
-		serve(adminv1connect.NewSecurityServiceHandler)(newSecurityService(c)),
-		serve(adminv1connect.NewSecurityOverviewServiceHandler)(newOverviewService(c)),
+		serve(adminv1connect.NewSecurityServiceHandler)(newSecurityService(c, overviews)),
+		serve(adminv1connect.NewSecurityOverviewServiceHandler)(overviewService{c.Ledger, overviews}),
 		serve(adminv1connect.NewSbomServiceHandler)(newSbomService(c)),
 		serve(adminv1connect.NewSnapshotServiceHandler)(&snapshotService{c.Ledger, c.Backups, snapshotPollInterval}),
 		serve(adminv1connect.NewStatusServiceHandler)(&statusService{

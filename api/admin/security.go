@@ -25,11 +25,12 @@ type securityService struct {
 	ledger  meta.Ledger
 	aliases PackageAliases
 	// thorough has room for the one search that may run for thoroughTimeout. Others get searchTimeout meanwhile.
-	thorough chan struct{}
+	thorough  chan struct{}
+	overviews overviewSlots
 }
 
-func newSecurityService(c Config) securityService {
-	return securityService{c.Ledger, c.PackageAliases, make(chan struct{}, 1)}
+func newSecurityService(c Config, overviews overviewSlots) securityService {
+	return securityService{c.Ledger, c.PackageAliases, make(chan struct{}, 1), overviews}
 }
 
 // searchRequest is a request for a list across repositories.
@@ -42,9 +43,12 @@ type searchRequest interface {
 	GetThorough() bool
 }
 
+// startSearch returns the query for a page, and starts its time limit.
+type startSearch func() meta.SearchQuery
+
 // search validates the common fields of a request, and calls fn with the caller's view.
 func (s securityService) search(
-	ctx context.Context, req searchRequest, fn func(callerView, meta.SearchQuery, metav1.Severity) error,
+	ctx context.Context, req searchRequest, fn func(callerView, startSearch, metav1.Severity) error,
 ) error {
 	_, patternErr := parsePattern(cmp.Or(req.GetRepositories(), "**"))
 	n, sizeErr := pageSize(req.GetPageSize())
@@ -61,7 +65,7 @@ func (s securityService) search(
 		default:
 		}
 	}
-	return viewAsCaller(ctx, s.ledger, "", func(v callerView) error {
+	start := func() meta.SearchQuery {
 		began, examined := time.Now(), 0
 		spent := func() bool {
 			examined++
@@ -69,8 +73,9 @@ func (s securityService) search(
 			return ctx.Err() != nil || took > thoroughTimeout || (took > timeout && examined > minExamined)
 		}
 		scope := meta.Scope{Project: req.GetProject(), Pattern: req.GetRepositories()}
-		return cmp.Or(fn(v, meta.SearchQuery{Scope: scope, Token: req.GetPageToken(), Size: n, Spent: spent}, severity), ctx.Err())
-	})
+		return meta.SearchQuery{Scope: scope, Token: req.GetPageToken(), Size: n, Spent: spent}
+	}
+	return viewAsCaller(ctx, s.ledger, "", func(v callerView) error { return cmp.Or(fn(v, start, severity), ctx.Err()) })
 }
 
 func (s securityService) SearchImages(ctx context.Context, req *adminv1.SearchImagesRequest) (*adminv1.SearchImagesResponse, error) {
@@ -82,14 +87,18 @@ func (s securityService) SearchImages(ctx context.Context, req *adminv1.SearchIm
 		return nil, err
 	}
 	out, described := &adminv1.SearchImagesResponse{}, advisories{}
-	return out, s.search(ctx, req, func(v callerView, q meta.SearchQuery, severity metav1.Severity) error {
-		query := meta.ImageQuery{SearchQuery: q, Text: req.GetSearch(), Severity: severity, Unscanned: req.GetUnscanned()}
+	return out, s.search(ctx, req, func(v callerView, start startSearch, severity metav1.Severity) error {
+		query := meta.ImageQuery{SearchQuery: start(), Text: req.GetSearch(), Severity: severity, Unscanned: req.GetUnscanned()}
 		query.Fixable, query.PulledSince = req.GetFixable(), since
-		page, lists, err := s.findImages(ctx, v, query)
+		page, lists, err := s.findImages(ctx, v, query, start)
 		if err != nil {
 			return err
 		}
-		o, err := v.overview(meta.OverviewQuery{Scope: q.Scope, PulledSince: since, OnlyTotals: true}, time.Now().Add(searchTimeout))
+		var o overview
+		err = s.overviews.run(ctx, func() (err error) {
+			o, err = v.overview(meta.OverviewQuery{Scope: query.Scope, PulledSince: since, OnlyTotals: true}, time.Now().Add(searchTimeout))
+			return err
+		})
 		if err != nil {
 			return err
 		}
@@ -107,14 +116,14 @@ func (s securityService) SearchImages(ctx context.Context, req *adminv1.SearchIm
 
 // findImages returns a page of a search. If the search names a package, it also returns the coverage of the package lists.
 func (s securityService) findImages(
-	ctx context.Context, v callerView, q meta.ImageQuery,
+	ctx context.Context, v callerView, q meta.ImageQuery, start startSearch,
 ) (page meta.Page[meta.FoundImage], lists *adminv1.PackageCoverage, err error) {
 	find := func(aliases meta.PackageAliases) (err error) {
-		q.Aliases = aliases
+		q.SearchQuery, q.Aliases = start(), aliases // waiting for the package index must not use up the time limit
 		page, err = v.Browse(v.rights).Images(q, time.Now().UnixNano())
 		return err
 	}
-	packages, err := v.SearchedPackages(q.Text)
+	packages, err := meta.SearchedPackages(q.Text)
 	switch {
 	case err != nil:
 	case packages == nil || s.aliases == nil:
@@ -130,7 +139,8 @@ func (s securityService) findImages(
 
 func (s securityService) ListViolations(ctx context.Context, req *adminv1.ListViolationsRequest) (*adminv1.ListViolationsResponse, error) {
 	out, now, filter := &adminv1.ListViolationsResponse{}, time.Now().UnixNano(), &adminv1.ListVerdictsRequest{Severity: req.GetSeverity()}
-	return out, s.search(ctx, req, func(v callerView, q meta.SearchQuery, severity metav1.Severity) (readErr error) {
+	return out, s.search(ctx, req, func(v callerView, start startSearch, severity metav1.Severity) (readErr error) {
+		q := start()
 		page, err := meta.Violations(v.Browse(v.rights), q, now, func(repository string, tag meta.TagItem) (*adminv1.TagVerdict, bool) {
 			line, err := tagVerdict(v.View, repository, tag.Name, meta.Digest(tag.GetDigest()), now)
 			readErr = cmp.Or(readErr, err)

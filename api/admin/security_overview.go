@@ -27,11 +27,20 @@ const (
 // overviewService implements SecurityOverviewService.
 type overviewService struct {
 	ledger meta.Ledger
-	slots  chan struct{}
+	slots  overviewSlots
 }
 
-func newOverviewService(c Config) overviewService {
-	return overviewService{c.Ledger, make(chan struct{}, maxOverviews)}
+// overviewSlots has room for maxOverviews. Searches share it, because their coverage is an overview.
+type overviewSlots chan struct{}
+
+func (s overviewSlots) run(ctx context.Context, compute func() error) error {
+	select {
+	case s <- struct{}{}:
+		defer func() { <-s }()
+		return compute()
+	case <-ctx.Done():
+		return ctx.Err()
+	}
 }
 
 // pulledSince converts the filter pulled_days to a wall time, or to 0 if it is not set.
@@ -60,15 +69,11 @@ func (s overviewService) compute(ctx context.Context, f *adminv1.SecurityFilter,
 	}
 	deadline := time.Now().Add(timeout)
 	q := meta.OverviewQuery{Scope: meta.Scope{Project: f.GetProject()}, Severity: severity, Fixable: f.GetFixable(), PulledSince: since}
-	select {
-	case s.slots <- struct{}{}:
-		defer func() { <-s.slots }()
-	case <-ctx.Done():
-		return o, ctx.Err()
-	}
-	err = viewAsCaller(ctx, s.ledger, "", func(v callerView) (err error) {
-		o, err = v.overview(q, deadline)
-		return err
+	err = s.slots.run(ctx, func() error {
+		return viewAsCaller(ctx, s.ledger, "", func(v callerView) (err error) {
+			o, err = v.overview(q, deadline)
+			return err
+		})
 	})
 	return o, err
 }
@@ -115,16 +120,17 @@ func (s overviewService) ExportSecurityOverview(
 		return meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_SCANNER,
 			"this node is still reading scan results, so the export would be incomplete: try again in a minute")
 	}
-	for from := 0; from < rankingLength(o, ranking); from += defaultPageSize {
+	length := max(1, rankingLength(o, ranking)) // an empty ranking needs a message for its coverage
+	for from := 0; from < length; from += defaultPageSize {
 		page, err := s.page(ctx, o, ranking, from, defaultPageSize, true)
 		if err != nil {
 			return err
 		}
-		if err := to.Send(&adminv1.ExportSecurityOverviewResponse{Rankings: page}); err != nil {
+		if err := to.Send(&adminv1.ExportSecurityOverviewResponse{Rankings: page, Coverage: o.coverage}); err != nil {
 			return err
 		}
 	}
-	return to.Send(&adminv1.ExportSecurityOverviewResponse{Coverage: o.coverage})
+	return nil
 }
 
 func rankingLength(o overview, ranking string) int {

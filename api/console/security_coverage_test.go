@@ -56,13 +56,15 @@ func TestTheVulnerabilitySearchUnderstandsOrRejectsItsText(t *testing.T) {
 	d := newActionFixture(t)
 	d.scanned("shop/app", d.plain("shop/app", "a"), log4Shell, vulnerable("odd, ID", "libwebp7", metav1.Severity_SEVERITY_LOW))
 	find := func(text string) testPage { return d.get(securityPath + "?q=" + url.QueryEscape(text)) }
-	for _, text := range []string{"log4j-core@1.0", "pkg:maven/org.apache.logging.log4j/log4j-core", "libwebp", "libwe*", "odd, ID"} {
+	for _, text := range []string{"log4j-core@1.0", "pkg:maven/org.apache.logging.log4j/log4j-core", "libwebp", "libwe*"} {
 		find(text).lists("shop/app")
 	}
+	find("GHSA-jfh8-c2jp-5v3q").has("Aliases are not resolved")
 	find("log4j-core@1.1").has("No scanned image matches")
 	for _, text := range []string{
 		"CVE-2021-44228,CVE-2021-45046", "CVE-2021-44228 log4j", "CVE-2021", "CVE-2021-*", "log4j<2.17", "log4j,xz", "pkg:log4j",
-		"https://example.com/CVE-2021-44228",
+		"https://example.com/CVE-2021-44228", "CVE-2021-44228: title, CVE-2021-45046", "pkg:npm/*",
+		"odd, ID", // the response must not reveal that some repository has this ID
 	} {
 		find(text).wantStatus(http.StatusBadRequest)
 	}

@@ -60,6 +60,8 @@ func parseField(name, text string, add func(string) error) error {
 type parser struct {
 	Query
 	exact bool
+	// needsURL is true if only packages with a URL can match.
+	needsURL bool
 	// filters are the clauses for versions and licenses.
 	filters []Clause
 }
@@ -91,7 +93,7 @@ func (p *parser) addName(text string) error {
 	require := func(patterns ...string) { p.Clauses = append(p.Clauses, anyOf(append(patterns, unknownGroup...)...)) }
 	switch words := wordsOf(name); {
 	case p.exact:
-		p.Ambiguous = notOneName.MatchString(name) || mentionsID(name)
+		p.Ambiguous = notOneName.MatchString(name) || mentionsID(name) || ambiguousName.MatchString(name)
 		require(termName+name, termWithoutURL+normalizeName(name), urlTerm("pypi", "", normalizeName(name)))
 	case mentionsID(name):
 		return errors.New("expected a package: use the vulnerability search for the ID of a vulnerability")
@@ -102,7 +104,7 @@ func (p *parser) addName(text string) error {
 	default:
 		p.Ambiguous = ambiguousName.MatchString(name)
 		for _, word := range words {
-			require(termWord + word)
+			require(append(enclosingModules(name), termWord+word)...)
 		}
 	}
 	return p.addVersion(version)
@@ -114,16 +116,38 @@ func (p *parser) withoutGroup(kind, name string) []string {
 	return []string{urlTerm(kind, "", name), termWithoutURL + normalizeName(name)}
 }
 
+var (
+	importPath   = regexp.MustCompile(`^[\w-]+\.[\w.-]+/[\w./~-]+$`)
+	majorVersion = regexp.MustCompile(`^v([2-9]|\d\d+)$`)
+)
+
+// enclosingModules returns the patterns for the Go modules that may contain a package. Advisories name packages, but SBOMs list modules.
+func enclosingModules(name string) (patterns []string) {
+	if !importPath.MatchString(name) {
+		return nil
+	}
+	elements := strings.Split(name, "/")
+	for i := 1; i < len(elements); i++ {
+		if !majorVersion.MatchString(elements[i]) {
+			module := strings.Join(elements[:i], "/")
+			patterns = append(patterns, urlTerm("golang", "", module), termWithoutURL+normalizeName(module))
+		}
+	}
+	return patterns
+}
+
 func (p *parser) addURL(text string) error {
 	u, err := parseURL(text)
 	if err != nil || strings.Count(text, "pkg:") > 1 || strings.ContainsAny(u.Name, ",;|<>=:") {
 		return errors.New("expected one package URL, such as pkg:npm/axios@1.6.0")
 	}
 	_, isKnown := packageurl.KnownTypes[u.Type]
-	p.Ambiguous = !isKnown || strings.Contains(text, " ")
+	p.Ambiguous = p.Ambiguous || !isKnown || strings.Contains(text, " ")
 	name := fullName(u.Namespace, u.Name)
 	patterns := append(urlTerms(u), termWithoutURL+normalizeName(name), termWithoutURL+normalizeName(fullName(name, u.Subpath)))
 	switch {
+	case u.Type == "golang":
+		patterns = append(patterns, enclosingModules(name)...)
 	case !slices.Contains([]string{"apk", "deb", "maven"}, u.Type):
 	case u.Namespace == "": // packages of these types have a namespace, so a search without one means any
 		patterns = append(patterns, urlTerm(u.Type, "*", u.Name))
@@ -134,6 +158,11 @@ func (p *parser) addURL(text string) error {
 		patterns = append(patterns, p.withoutGroup(u.Type, u.Name)...)
 	case u.Type != "maven":
 		patterns = append(patterns, termWithoutURL+normalizeName(u.Name))
+	}
+	// The name in pkg:npm/* would match every package without a URL.
+	p.needsURL = slices.ContainsFunc(patterns, func(pattern string) bool { return strings.TrimRight(pattern, "*-") == termWithoutURL })
+	if p.needsURL {
+		patterns = slices.DeleteFunc(patterns, func(pattern string) bool { return !strings.HasPrefix(pattern, termURL) })
 	}
 	p.Clauses = append(p.Clauses, anyOf(slices.Compact(patterns)...))
 	return p.addVersion(u.Version)
@@ -162,6 +191,8 @@ func cutVersion(text string, exact bool) (name, version string) {
 
 var (
 	versionRange = regexp.MustCompile(`^[~^!]|[<>=,;|?\[ ≤≥–]|\.\.|\+$`)
+	// ambiguousVersion matches latest, 5.6.0/5.6.1 and 2.0-2.14.1. Real versions have these forms too, such as Debian's 1.2-3.1.
+	ambiguousVersion = regexp.MustCompile(`^[^\d*]+$|[/&，、]|\..*[-~]v?[1-9]\d*\.[\d*]|^0\..*-v?0\.`)
 	// anyMinor matches the end of 2.x.
 	anyMinor = regexp.MustCompile(`(\.x?)+$`)
 )
@@ -170,6 +201,7 @@ func (p *parser) addVersion(version string) error {
 	if version == "" {
 		return nil
 	}
+	p.Ambiguous = p.Ambiguous || ambiguousVersion.MatchString(strings.ReplaceAll(version, ".x", ".*"))
 	version = anyMinor.ReplaceAllString(normalizeVersion(version), "")
 	if withoutEpoch(version) == "" || versionRange.MatchString(version) {
 		return errors.New("expected one version or pattern, such as 2.14.1 or 2.*: ranges and lists are not supported")
@@ -182,9 +214,12 @@ func (p *parser) addVersion(version string) error {
 // licenseList matches "MIT, GPL", but not "Apache License, Version 2.0".
 var licenseList = regexp.MustCompile(` or |\||^\S+[,;]`)
 
+// licenseVersion matches the end of "GPL, version 2".
+var licenseVersion = regexp.MustCompile(`[,;] *(v|ver|version)?[. ]*\d+\b`)
+
 func (p *parser) addLicense(text string) error {
 	licenses := licensesOf(text)
-	if len(licenses) == 0 || len(licenses) > maxWords || licenseList.MatchString(text) {
+	if len(licenses) == 0 || len(licenses) > maxWords || licenseList.MatchString(licenseVersion.ReplaceAllString(text, "")) {
 		return errors.New("expected one license, such as MIT or GPL-*: search for each alternative separately")
 	}
 	for _, license := range licenses {

@@ -25,7 +25,7 @@ type Query struct {
 	AnyGroup []Clause
 	// HasVersion is true if the query names a version.
 	HasVersion bool
-	// Ambiguous is true if the words of the name may be several names, or include a version.
+	// Ambiguous is true if the words of the name may be several names, or include a version, or if the version may be a range.
 	Ambiguous bool
 }
 

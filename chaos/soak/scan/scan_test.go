@@ -188,7 +188,7 @@ func trivyScans(t *testing.T, secure bool) {
 // checkTrivyPackages finds a package without a vulnerability, and downloads Trivy's list after a garbage collection.
 func checkTrivyPackages(t *testing.T, n *harness.Node, client *harness.Client, user harness.Account) {
 	n.WaitForOutput("2:3.0-4", "package", "search", "sound", "--license", "MIT")
-	n.WaitForOutput("sound (orchestra)", "package", "search", "pkg:deb/debian/orchestra@3.0")
+	n.WaitForOutput("2:3.0-4", "package", "search", "pkg:deb/debian/orchestra@3.0")
 	n.MustCLI("gc", "run")
 	n.MustCLI("gc", "verify")
 	console := harness.NewConsoleClient(t)

@@ -2,7 +2,6 @@ package cli
 
 import (
 	"cmp"
-	"fmt"
 	"io"
 	"strings"
 
@@ -77,20 +76,13 @@ func (a *app) writePackageImages(w io.Writer, images []*adminv1.PackageImage, un
 			row()
 		}
 		for _, p := range image.GetPackages() {
-			row(packageName(p), reportText(p.GetVersion()), reportText(p.GetLicense()))
+			row(reportText(p.GetName()), reportText(p.GetVersion()), reportText(p.GetLicense()))
 		}
 		if image.GetMore() {
 			row("(and more)", "-", "-")
 		}
 	}
 	a.writeTable(w, header, rows)
-}
-
-func packageName(p *adminv1.Package) string {
-	if p.GetSource() == "" {
-		return reportText(p.GetName())
-	}
-	return reportText(fmt.Sprintf("%s (%s)", p.GetName(), p.GetSource()))
 }
 
 func newPackageList(a *app) *cobra.Command {
@@ -122,7 +114,7 @@ func newPackageList(a *app) *cobra.Command {
 				var rows [][]string
 				for _, p := range all.GetPackages() {
 					rows = append(rows, []string{
-						packageName(p), reportText(p.GetVersion()), reportText(p.GetPurl()), reportText(p.GetLicense()),
+						reportText(p.GetName()), reportText(p.GetVersion()), reportText(p.GetPurl()), reportText(p.GetLicense()),
 					})
 				}
 				a.writeTable(w, "PACKAGE\tVERSION\tPURL\tLICENSE", rows)

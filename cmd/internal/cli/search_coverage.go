@@ -25,7 +25,7 @@ func writePackageCoverage(w io.Writer, res *adminv1.SearchPackagesResponse, unli
 }
 
 // writeScanCoverage says what a vulnerability search has covered.
-func writeScanCoverage(w io.Writer, res *adminv1.SearchImagesResponse, unscanned bool) {
+func writeScanCoverage(w io.Writer, res *adminv1.SearchImagesResponse, req *adminv1.SearchImagesRequest) {
 	c, found := res.GetCoverage(), len(res.GetImages())
 	if c == nil {
 		verb.Say(w, "warning: the node's release does not report which images it searched; see `pontoon vulnerability search --unscanned`")
@@ -33,7 +33,7 @@ func writeScanCoverage(w io.Writer, res *adminv1.SearchImagesResponse, unscanned
 	}
 	summary := fmt.Sprintf("images: %d found, %d in total, %d not scanned, %d unsupported",
 		found, c.GetImages(), c.GetUnscanned()-c.GetUnsupported(), c.GetUnsupported())
-	if c.GetUnscanned() > 0 && !unscanned {
+	if c.GetUnscanned() > 0 && !req.GetUnscanned() {
 		summary += "; see `pontoon vulnerability search --unscanned`"
 	}
 	verb.Say(w, "%s", summary)
@@ -46,6 +46,9 @@ func writeScanCoverage(w io.Writer, res *adminv1.SearchImagesResponse, unscanned
 	warnAboutImages(w, c.GetTruncated(), "whose report omits the least severe vulnerabilities")
 	warnAboutImages(w, c.GetPackages().GetUnlisted(), "without a package list, in which the name of a source package finds nothing")
 	warnAboutLists(w, c.GetPackages(), found)
+	if found == 0 && req.GetSearch() != "" && c.GetPackages() == nil {
+		verb.Say(w, "note: aliases are not resolved: also search for the advisory's other IDs, such as its CVE or GHSA ID")
+	}
 }
 
 func warnIfNoneSearched(w io.Writer, images, skipped int64, reason string) {
@@ -59,6 +62,8 @@ func warnIfNoneSearched(w io.Writer, images, skipped int64, reason string) {
 
 func warnAboutAccess(w io.Writer, access string) {
 	switch access {
+	case "":
+		verb.Say(w, "warning: the node's release ignores source packages and scan reports, and does not report all gaps: upgrade the node")
 	case "anonymous":
 		verb.Say(w, "warning: you are not logged in, so only public repositories were searched")
 	case "restricted":
@@ -70,8 +75,8 @@ func warnAboutLists(w io.Writer, c *adminv1.PackageCoverage, found int) {
 	warnAboutImages(w, c.GetPartial(), "with an incomplete package list")
 	warnAboutImages(w, c.GetUnknownVersion(), "that have the package in an unknown version, and may be affected")
 	warnAboutImages(w, c.GetOtherGroup(), "that have this name in another group or distribution (search for the name alone)")
-	if c.GetAmbiguous() && found == 0 {
-		verb.Say(w, "warning: the text was read as one package: search for each package separately, as NAME or NAME@VERSION")
+	if c.GetAmbiguous() && int64(found) <= c.GetUnknownVersion() {
+		verb.Say(w, "warning: the text was read as one package: search for each package and version separately, as NAME or NAME@VERSION")
 	}
 	warnIfIndexing(w, c.GetIndexing(), c.GetProblem())
 }

@@ -19,7 +19,7 @@ func TestAVulnerabilityIsFoundByTheSourcePackageInItsOwnImage(t *testing.T) {
 		rights, err := v.Access().Rights(policy.Identity{})
 		r.must(err)
 		for text, want := range map[string]int{"xz": 1, "pkg:deb/debian/xz-utils@5.6": 1, "xz@5.4": 0, "liblzma": 2} {
-			q, err := v.SearchedPackages(text)
+			q, err := meta.SearchedPackages(text)
 			r.must(err)
 			var page meta.Page[meta.FoundImage]
 			c, err := r.index.WithAliases(r.Context(), v, func(string) bool { return true }, *q, func(a meta.PackageAliases) (err error) {

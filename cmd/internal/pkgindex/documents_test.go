@@ -42,14 +42,16 @@ func TestPackagesAreFoundAsAdvisoriesNameThem(t *testing.T) {
 		},
 		"source in property": {components(`{"name":"liblzma5","version":"5.6.0-2","purl":"pkg:deb/debian/liblzma5",
 			"properties":[{"name":"aquasecurity:trivy:SrcName","value":"xz-utils"}]}`), xz},
-		"source RPM":      {withURL("libblkid", "pkg:rpm/rhel/libblkid@2.37-1?upstream=util-linux-2.37-1.src.rpm"), `purl: "pkg:rpm/redhat/util-linux@0:2.37"`},
-		"Python":          {withURL("jaraco.context", "pkg:pypi/jaraco.context"), `purl: "pkg:pypi/jaraco-context"; name: "Jaraco_Context" exact: true`},
-		"name in URL":     {withURL("Python Imaging Library", "pkg:pypi/pillow"), `name: "pillow"`},
-		"Go subpath":      {withURL("jwt", "pkg:golang/a.io/b/jwt@v5.2.1#v5"), `purl: "pkg:golang/a.io/b/jwt/v5@v5.2.1"`},
-		"Go module":       {withURL("jwt", "pkg:golang/a.io/b/jwt/v5@v5.2.1"), `purl: "pkg:golang/a.io/b/jwt@v5.2.1#v5"`},
-		"unknown group":   {withURL("ldap", "pkg:maven/ldap/ldap@3"), `name: "org.acme:ldap"; purl: "pkg:maven/org.acme/ldap@3"`},
-		"no URL":          {bom("org.acme:ldap@3"), `purl: "pkg:maven/org.acme/ldap@3"; purl: "pkg:maven/ldap"`},
-		"unknown version": {bom("log4j@UNKNOWN"), `name: "log4j" version: "2.14"`},
+		"source RPM":           {withURL("libblkid", "pkg:rpm/rhel/libblkid@2.37-1?upstream=util-linux-2.37-1.src.rpm"), `purl: "pkg:rpm/redhat/util-linux@0:2.37"`},
+		"Python":               {withURL("jaraco.context", "pkg:pypi/jaraco.context"), `purl: "pkg:pypi/jaraco-context"; name: "Jaraco_Context" exact: true`},
+		"name in URL":          {withURL("Python Imaging Library", "pkg:pypi/pillow"), `name: "pillow"`},
+		"Go subpath":           {withURL("jwt", "pkg:golang/a.io/b/jwt@v5.2.1#v5"), `purl: "pkg:golang/a.io/b/jwt/v5@v5.2.1"`},
+		"Go module":            {withURL("jwt", "pkg:golang/a.io/b/jwt/v5@v5.2.1"), `purl: "pkg:golang/a.io/b/jwt@v5.2.1#v5"`},
+		"Go package":           {withURL("a.io/x/crypto", "pkg:golang/a.io/x/crypto"), `name: "a.io/x/crypto/ssh"; purl: "pkg:golang/a.io/x/crypto/ssh/agent"`},
+		"license with a comma": {components(`{"name":"a","licenses":[{"license":{"name":"GPL, version 2"}}]}`), `license: "GPL, version 2"`},
+		"unknown group":        {withURL("ldap", "pkg:maven/ldap/ldap@3"), `name: "org.acme:ldap"; purl: "pkg:maven/org.acme/ldap@3"`},
+		"no URL":               {bom("org.acme:ldap@3"), `purl: "pkg:maven/org.acme/ldap@3"; purl: "pkg:maven/ldap"`},
+		"unknown version":      {bom("log4j@UNKNOWN"), `name: "log4j" version: "2.14"`},
 		"license reference": {spdx2(`{"name":"a","licenseDeclared":"LicenseRef-01"}`,
 			`,"hasExtractedLicensingInfos":[{"licenseId":"LicenseRef-01","name":"GNU-AFFERO-GPL-3.0"}]`),
 			`license: "*GPL*"; license: "AGPL-3.0"; license: "LicenseRef-01"`},
@@ -75,11 +77,16 @@ func TestADocumentWithoutTheImagesContentsIsNoCompleteList(t *testing.T) {
 	const subject = `{"bomFormat":"CycloneDX","metadata":{"component":{"name":"a","purl":"pkg:npm/a"}}`
 	images := spdxURL("a", "pkg:oci/a") + "," + spdxURL("base", "pkg:oci/base")
 	for name, c := range map[string]struct{ document, counts string }{
-		"index":       {spdx2(images+`,{"name":"git","primaryPackagePurpose":"SOURCE"}`, ""), "1/1/0"},
-		"system":      {components(`{"name":"a","type":"operating-system"}`), "1/1/0"},
-		"VEX":         {subject + `,"vulnerabilities":[]}`, "1/1/0"},
-		"subject":     {spdx2(`{"name":"a"}`, `,"documentDescribes":["SPDXRef-a"]`), "1/1/0"},
-		"ko":          {spdx2(images+","+spdxURL("b", "pkg:golang/b.io/b"), ""), "1/0/1"},
+		"index":            {spdx2(images+`,{"name":"git","primaryPackagePurpose":"SOURCE"}`, ""), "1/1/0"},
+		"system":           {components(`{"name":"a","type":"operating-system"}`), "1/1/0"},
+		"VEX":              {subject + `,"vulnerabilities":[]}`, "1/1/0"},
+		"subject":          {spdx2(`{"name":"a"}`, `,"documentDescribes":["SPDXRef-a"]`), "1/1/0"},
+		"ko":               {spdx2(images+","+spdxURL("b", "pkg:golang/b.io/b"), ""), "1/0/1"},
+		"no sources":       {withURL("liba3", "pkg:deb/debian/liba3"), "1/0/1"},
+		"SPDX application": {spdx2(`{"name":"a"},{"name":"b"}`, `,"documentDescribes":["SPDXRef-a"]`), "1/0/1"},
+		"directory":        {`{"bomFormat":"CycloneDX","metadata":{"component":{"name":".","type":"file"}},"components":[{"name":"a"}]}`, "1/0/1"},
+		"VEX of an image": {`{"bomFormat":"CycloneDX","metadata":{"component":{"name":"i","type":"container"}},
+			"components":[{"name":"a","purl":"pkg:deb/debian/a?upstream=b"}],"vulnerabilities":[{"id":"CVE-1"}]}`, "1/0/1"},
 		"application": {subject + `,"components":[{"name":"b"}]}`, "1/0/1"},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -111,8 +118,28 @@ func TestThePackagesOfScanReportsAreFound(t *testing.T) {
 		r.finds(`purl: "pkg:deb/debian/liblzma5@5.6"`, "[app:bare app:listed] 2/1/0")
 		r.finds(`unlisted: true`, "[app:bare] 2/1/0")
 		r.shows(bare, "only the vulnerable packages")
+		r.shows(bare, "has no package list")
+		for _, pattern := range []string{"pkg:npm/*", "pkg:deb/ubuntu/*", "pkg:rpm/*/*"} {
+			r.finds(fmt.Sprintf("purl: %q", pattern), "[] 2/1/0")
+		}
 		r.report("app", bare, "remove "+inLiblzma)
 		r.finds(`name: "liblzma"`, "[app:listed] 2/1/0")
+	})
+}
+
+func TestAReportAddsThePackagesThatItsListLacks(t *testing.T) {
+	simulate(t, func(r *registry) {
+		image := r.image("app", "v1")
+		store := func(list string) {
+			r.do(`put_package_list {image: %q scanner: "s" digest: %q}`, image.digest.Bytes(), r.blob("lists", cycloneDX, list).digest.Bytes())
+		}
+		r.report("app", image, "add "+inLiblzma)
+		store("unreadable")
+		r.finds(`name: "liblzma5"`, "[app:v1] 1/1/0")
+		store(bom("outdated@1"))
+		r.finds(`name: "liblzma5"`, "[app:v1] 1/0/0")
+		store(components(`{"name":"liblzma5","version":"5.6.0","purl":"pkg:deb/debian/liblzma5?upstream=xz"}`))
+		r.finds(`purl: "pkg:npm/liblzma5"`, "[] 1/0/0")
 	})
 }
 

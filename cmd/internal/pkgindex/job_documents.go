@@ -36,8 +36,7 @@ func (j *job) update(ctx context.Context, names []meta.ManifestName) error {
 		return err
 	}
 	names = sortedNames(slices.Clone(names))
-	images, unread := map[meta.ManifestName][]meta.PackageSource{}, map[meta.Digest]*metav1.Blob{}
-	added := map[meta.Digest]bool{}
+	images, unread := map[meta.ManifestName]imageSources{}, map[meta.Digest]*metav1.Blob{}
 	for _, name := range names {
 		var found imageSources
 		err := j.view(ctx, func(v *meta.View) (err error) {
@@ -48,30 +47,45 @@ func (j *job) update(ctx context.Context, names []meta.ManifestName) error {
 			return err
 		}
 		if found.isImage {
-			images[name] = found.all
+			images[name] = found
 		}
-		for _, source := range images[name] {
-			switch {
-			case added[source.Digest] || j.w.document(source).id != 0:
-			case source.Blob != nil:
+		for _, source := range found.all {
+			if source.Blob != nil && j.w.document(source).id == 0 {
 				unread[source.Digest] = source.Blob
-			case source.Place == placeReport:
-				added[source.Digest] = true
-				if err := j.w.addDocument(ctx, source.Digest, sbom.Document{Packages: found.reported}, ""); err != nil {
-					return err
-				}
 			}
 		}
 	}
 	if err := j.readDocuments(ctx, unread); err != nil {
 		return err
 	}
+	if err := j.addReports(ctx, images); err != nil {
+		return err
+	}
 	for _, name := range names {
 		var row []byte
 		if sources, isImage := images[name]; isImage {
-			row = j.w.imageRow(sources)
+			row = j.w.imageRow(sources.all)
 		}
 		j.w.setImage(name, row)
+	}
+	return j.w.commit(ctx)
+}
+
+// addReports adds the source at placeReport to the images that need it, and commits its document.
+func (j *job) addReports(ctx context.Context, images map[meta.ManifestName]imageSources) error {
+	added := map[meta.Digest]bool{}
+	for name, sources := range images {
+		sources = j.w.withReport(sources)
+		images[name] = sources
+		for _, source := range sources.all {
+			if source.Place != placeReport || added[source.Digest] || j.w.document(source).id != 0 {
+				continue
+			}
+			added[source.Digest] = true
+			if err := j.w.addDocument(ctx, source.Digest, sbom.Document{Packages: sources.reported}, ""); err != nil {
+				return err
+			}
+		}
 	}
 	return j.w.commit(ctx)
 }

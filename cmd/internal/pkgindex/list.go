@@ -60,17 +60,17 @@ func (x *Index) List(
 	return out, err
 }
 
-// documentsOf describes the sources of a single-platform image, and adds their packages to ids. An image without a source gets
-// an entry with only a problem, so that the list of a multi-platform image does not look complete.
+// documentsOf describes the sources of a single-platform image, and adds their packages to ids. An image without a list gets
+// an entry with only a problem, so that the packages of its report or of other platforms do not look complete.
 func (r *reader) documentsOf(v *meta.View, image meta.ManifestName, ids *idSet) (out []*adminv1.PackageDocument, _ error) {
 	platform := v.DescribeImage(image.Repository, image.Digest).Platform
 	sources, err := sourcesOf(v, image)
 	if sources.isImage && len(sources.all) == 0 {
 		problem := "the platform " + cmp.Or(platform, image.Digest.String()) + " has no package list"
-		return []*adminv1.PackageDocument{{Image: image.Digest.String(), Platform: platform, Problem: problem}}, err
+		out = append(out, &adminv1.PackageDocument{Image: image.Digest.String(), Platform: platform, Problem: problem})
 	}
 	isComplete := slices.ContainsFunc(sources.all, func(s meta.PackageSource) bool { return r.document(s).extent == sbom.Complete })
-	for _, source := range sources.all {
+	for _, source := range r.withReport(sources).all {
 		d := r.document(source)
 		r.eachPackage(d.id, ids.add)
 		digest, omission := "", "a scan report names only the vulnerable packages"
@@ -95,7 +95,7 @@ func (r *reader) documentsOf(v *meta.View, image meta.ManifestName, ids *idSet) 
 var omissions = map[sbom.Extent]string{
 	sbom.NoContents:     "the document does not list the contents of the image: attach an SBOM of the image, or scan it with Trivy",
 	sbom.WithoutBase:    "the document may lack the packages of the base image: attach an SBOM of the whole image",
-	sbom.WithoutSources: "the list names no source packages: scan the image again",
+	sbom.WithoutSources: "the list names no source packages: scan the image again, or attach an SBOM from Syft or Trivy",
 }
 
 // fileName returns "" for a source that cannot be downloaded.

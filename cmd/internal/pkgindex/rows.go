@@ -14,7 +14,7 @@ import (
 )
 
 // format must change with the rows, the terms or the results of sbom.Parse. An index in another format is rebuilt.
-const format = 3
+const format = 4
 
 // Packages and documents have sequential IDs, which are never reused. A search goes from terms to packages, from packages to
 // documents, and from documents to images. Numbers are big-endian in keys, and varints in values.
@@ -150,9 +150,6 @@ func (r *reader) document(source meta.PackageSource) (d document) {
 	d.packages, b = cutNumber(b)
 	extent, b := cutNumber(b)
 	d.extent = sbom.Extent(extent)
-	if d.extent == sbom.WithoutSources && source.Place != "scanner" { // only Trivy names a source that equals its package
-		d.extent = sbom.Complete
-	}
 	if source.Unassessed {
 		d.extent = min(d.extent, sbom.WithoutBase)
 	}

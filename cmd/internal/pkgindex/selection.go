@@ -60,7 +60,7 @@ func (r *reader) selectPackages(ctx context.Context, keep func(id uint32) bool, 
 func (s *selection) inImage(v *meta.View, name meta.ManifestName, ids idSet) (idSet, error) {
 	clear(ids)
 	sources, err := sourcesOf(v, name)
-	for _, source := range sources.all {
+	for _, source := range s.withReport(sources).all {
 		s.eachPackage(s.document(source).id, func(id uint32) {
 			if s.packages.has(id) {
 				ids.add(id)

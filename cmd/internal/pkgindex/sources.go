@@ -16,7 +16,7 @@ const placeReport = "report"
 type imageSources struct {
 	isImage bool
 	all     []meta.PackageSource
-	// reported has the packages of the source at placeReport, which has no blob.
+	// reported has the vulnerable packages of the scan reports.
 	reported []sbom.Package
 }
 
@@ -26,6 +26,24 @@ func sourcesOf(v *meta.View, name meta.ManifestName) (s imageSources, err error)
 		return s, err
 	}
 	s.reported, err = v.ReportedPackages(name)
+	return s, err
+}
+
+// withReport adds the source at placeReport, which has no blob. It has the reported packages that the scanners' lists lack, because a
+// list may be absent, unusable or outdated.
+func (r *reader) withReport(s imageSources) imageSources {
+	if len(s.reported) == 0 {
+		return s
+	}
+	var ids idSet
+	for _, source := range s.all {
+		if source.Place == "scanner" {
+			r.eachPackage(r.document(source).id, ids.add)
+		}
+	}
+	listed := map[[2]string]bool{}
+	r.readPackages(ids, func(p sbom.Package) { listed[[2]string{p.Name, p.Version}] = true })
+	s.reported = slices.DeleteFunc(slices.Clone(s.reported), func(p sbom.Package) bool { return listed[[2]string{p.Name, p.Version}] })
 	if len(s.reported) > 0 {
 		slices.SortFunc(s.reported, sbom.Compare)
 		hash := sha256.New()
@@ -35,5 +53,5 @@ func sourcesOf(v *meta.View, name meta.ManifestName) (s imageSources, err error)
 		// The prefix keeps the key apart from the digest of any blob that somebody could push.
 		s.all = append(s.all, meta.PackageSource{Digest: meta.Digest(hash.Sum([]byte(placeReport))), Place: placeReport})
 	}
-	return s, err
+	return s
 }

@@ -1,6 +1,7 @@
 package sbom
 
 import (
+	"bufio"
 	"cmp"
 	"encoding/json"
 	"encoding/xml"
@@ -14,6 +15,9 @@ import (
 
 // maxXMLDepth limits the nesting and the attributes of elements outside components, which the decoder keeps on a stack.
 const maxXMLDepth = 50
+
+// sourceProperty starts the names of the only properties that are used.
+const sourceProperty = "aquasecurity:trivy:Src"
 
 // component has the fields of a CycloneDX component that a search needs. See usedKeys.
 type component struct {
@@ -62,11 +66,11 @@ func (c *component) item() item {
 	release := ""
 	for _, property := range c.Properties {
 		switch property.Name {
-		case "aquasecurity:trivy:SrcName":
+		case sourceProperty + "Name":
 			it.source = string(property.Value)
-		case "aquasecurity:trivy:SrcVersion":
+		case sourceProperty + "Version":
 			it.sourceVersion = string(property.Value)
-		case "aquasecurity:trivy:SrcRelease":
+		case sourceProperty + "Release":
 			release = string(property.Value)
 		}
 	}
@@ -106,7 +110,8 @@ func (p *parser) parseMetadata(s jsonStream) error {
 }
 
 func (p *parser) parseXML(r io.Reader) error {
-	entry := &entryReader{r: transform.NewReader(r, runes.ReplaceIllFormed()), separators: "<"}
+	filter := &xmlFilter{r: bufio.NewReader(r)}
+	entry := &entryReader{r: transform.NewReader(filter, runes.ReplaceIllFormed()), separators: "<"}
 	d := xml.NewDecoder(entry)
 	d.CharsetReader = func(_ string, r io.Reader) (io.Reader, error) { return r, nil } // parse has decoded UTF-16
 	adders := map[string]func(*component) error{"components": p.addComponent, "metadata": p.addSubject}
@@ -128,6 +133,9 @@ func (p *parser) parseXML(r io.Reader) error {
 					return err
 				}
 				continue
+			}
+			if element.Name.Local == "vulnerability" {
+				p.contents.hasVulnerabilities = true
 			}
 			p.Format, path = "cyclonedx", append(path, element.Name.Local)
 			if path[0] != "bom" || len(path) > maxXMLDepth || len(element.Attr) > maxXMLDepth {

@@ -8,9 +8,9 @@ type Extent uint32
 const (
 	// NoContents describes a document that names only its subject, images, source code or the operating system.
 	NoContents Extent = iota
-	// WithoutBase describes a document that has an application's packages, but not those of its base image.
+	// WithoutBase describes a document that may lack the packages of the base image: an application's SBOM, or a VEX document.
 	WithoutBase
-	// WithoutSources describes a document that has packages of a distribution, but names no source package.
+	// WithoutSources describes a document that has libraries of a distribution, but names no source package.
 	WithoutSources
 	// Complete describes any other document.
 	Complete
@@ -18,12 +18,11 @@ const (
 
 // contents collects the evidence for the Extent of a document.
 type contents struct {
-	items, images, packages     int
-	hasDistribution, hasSources bool
-	// hasSubject is true if one of the items of an SPDX document is its subject.
+	items, images, packages                   int
+	hasDistribution, hasLibraries, hasSources bool
+	hasSystem, hasVulnerabilities             bool
+	// hasSubject is true if one of the items is the document's subject.
 	hasSubject bool
-	// describesApplication is true if the subject is a package, or the document may be a VEX document.
-	describesApplication bool
 }
 
 func (c *contents) count(it item, purl string) {
@@ -32,12 +31,14 @@ func (c *contents) count(it item, purl string) {
 	case it.kind == "container", kind == "oci", kind == "docker":
 		c.images++
 	case it.isSubject:
-		c.describesApplication = c.describesApplication || purl != ""
-	case it.kind == "file" && purl == "":
-	case it.kind == "source", strings.HasPrefix(it.kind, "operating"): // each format spells "operating system" differently
+		c.hasSubject = true
+	case it.kind == "file" && purl == "", it.kind == "source":
+	case strings.HasPrefix(it.kind, "operating"): // each format spells "operating system" differently
+		c.hasSystem = true
 	case kind == "deb", kind == "rpm", kind == "apk", kind == "alpm":
 		c.packages++
 		c.hasDistribution = true
+		c.hasLibraries = c.hasLibraries || strings.Contains(it.name, "lib")
 		c.hasSources = c.hasSources || it.source != ""
 	default:
 		c.packages++
@@ -48,11 +49,13 @@ func (c *contents) extent() Extent {
 	switch {
 	case c.packages == 0, c.items == 1 && c.hasSubject:
 		return NoContents
-	case c.hasSources:
-		return Complete
-	case c.hasDistribution:
+	case c.hasVulnerabilities && !c.hasSystem: // unlike a scanner's SBOM, a VEX document names only the packages of its statements
+		return WithoutBase
+	case c.hasLibraries && !c.hasSources: // Syft omits a source that equals its package, which is rare for a library
 		return WithoutSources
-	case c.images > 1, c.images == 0 && c.describesApplication: // ko names the base image as a second image
+	case c.hasDistribution:
+		return Complete
+	case c.images > 1, c.images == 0 && c.hasSubject: // ko names the base image as a second image
 		return WithoutBase
 	}
 	return Complete

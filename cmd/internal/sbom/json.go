@@ -72,7 +72,7 @@ func (p *parser) parseMember(s jsonStream, key string) error {
 	case "documentDescribes", "relationships":
 		p.contents.hasSubject = true
 	case "vulnerabilities":
-		p.contents.describesApplication = true
+		return s.skip(func() { p.contents.hasVulnerabilities = true })
 	case "@context", "@graph", "element", "rootElement":
 		values, err := p.readGraph(s, 0)
 		if key == "@context" && strings.Contains(strings.Join(values, " "), "spdx") {
@@ -92,7 +92,7 @@ func (p *parser) parseMember(s jsonStream, key string) error {
 		}
 		return cmp.Or(p.parse(base64.NewDecoder(base64.RawStdEncoding, payload)), errPayloadRead)
 	}
-	return s.skip()
+	return s.skip(func() {})
 }
 
 // decodeEach passes each element of an array to add.
@@ -137,13 +137,14 @@ type ignored struct{}
 
 func (*ignored) UnmarshalJSON([]byte) error { return nil }
 
-// skip reads a value. Only its elements or members must be within the limit of an entry.
-func (s jsonStream) skip() error {
+// skip reads a value, and calls visit for each of its elements or members. Only these must be within the limit of an entry.
+func (s jsonStream) skip(visit func()) error {
 	first, err := s.token()
 	if _, ok := first.(json.Delim); !ok {
 		return err
 	}
 	for s.More() {
+		visit()
 		if first == json.Delim('{') {
 			if _, err := s.token(); err != nil {
 				return err

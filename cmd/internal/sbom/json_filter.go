@@ -1,6 +1,7 @@
 package sbom
 
 import (
+	"bytes"
 	"cmp"
 	"errors"
 	"io"
@@ -26,7 +27,7 @@ func (p *parser) parseSingleJSON(r io.Reader) error {
 // usedKeys has the keys whose values the parser reads, in envelopes, CycloneDX, SPDX 2 and SPDX 3. Like encoding/json, it ignores case.
 var usedKeys = keySet(`dsseEnvelope payload predicate Data
 
-	metadata component components type group name version purl licenses license id expression evidence properties value
+	metadata component components type group name version purl licenses license id expression evidence vulnerabilities
 
 	packages versionInfo primaryPackagePurpose sourceInfo licenseConcluded licenseDeclared externalRefs referenceLocator
 	hasExtractedLicensingInfos licenseId
@@ -46,7 +47,8 @@ func keySet(keys string) map[string]bool {
 	return set
 }
 
-// jsonFilter replaces the values of unused keys with 0, so that neither their size nor their content can reject a document.
+// jsonFilter replaces the values of unused keys with an empty list, so that neither their size nor their content can reject a document.
+// Of a list of properties, it keeps only the source package.
 type jsonFilter struct {
 	r io.Reader
 	// objects counts the top-level objects. The decoder cannot, because it stops at the payload of an envelope.
@@ -54,29 +56,59 @@ type jsonFilter struct {
 	inString, escaped bool
 	// key is the start of the last string, in lower case.
 	key []byte
-	// dropDepth is the depth of the member whose value is being dropped, or 0. replaced is true once its 0 has been written.
+	// dropDepth is the depth of the member whose value is being dropped, or 0.
 	dropDepth int
-	replaced  bool
+	// inProperties is true if that value is a list of properties. property is the start of the current one, and kept has the used ones.
+	inProperties bool
+	property     []byte
+	kept         [][]byte
+
+	out bytes.Buffer
+	err error
 }
 
-func (f *jsonFilter) Read(b []byte) (kept int, err error) {
-	for kept == 0 && err == nil && len(b) > 0 {
+func (f *jsonFilter) Read(b []byte) (int, error) {
+	for f.out.Len() == 0 && len(b) > 0 {
+		if f.err != nil {
+			return 0, f.err
+		}
 		var n int
-		n, err = f.r.Read(b)
+		n, f.err = f.r.Read(b)
 		for _, c := range b[:n] {
-			wasDropping := f.dropDepth > 0
-			f.advance(c)
-			if wasDropping && f.dropDepth > 0 {
-				if f.replaced {
-					continue
-				}
-				c, f.replaced = '0', true
-			}
-			b[kept] = c
-			kept++
+			f.filter(c)
 		}
 	}
-	return kept, err
+	return f.out.Read(b)
+}
+
+func (f *jsonFilter) filter(c byte) {
+	wasDropping := f.dropDepth > 0
+	f.advance(c)
+	switch {
+	case !wasDropping:
+		f.out.WriteByte(c)
+	case f.dropDepth == 0:
+		f.out.WriteByte('[')
+		f.out.Write(bytes.Join(f.kept, []byte{','}))
+		f.out.Write([]byte{']', c})
+		f.kept = nil
+	case f.inProperties:
+		f.collectProperty(c)
+	}
+}
+
+func (f *jsonFilter) collectProperty(c byte) {
+	fits := len(f.property) < 4*MaxText && len(f.kept) < maxValues
+	if f.depth > f.dropDepth+1 {
+		if fits {
+			f.property = append(f.property, c)
+		}
+		return
+	}
+	if fits && bytes.Contains(f.property, []byte(sourceProperty)) {
+		f.kept = append(f.kept, append(bytes.Clone(f.property), c))
+	}
+	f.property = f.property[:0]
 }
 
 func (f *jsonFilter) advance(c byte) {
@@ -110,7 +142,7 @@ func (f *jsonFilter) advance(c byte) {
 		}
 	case c == ':' && f.dropDepth == 0:
 		if !usedKeys[string(f.key)] && !slices.Contains(f.key, '\\') {
-			f.dropDepth, f.replaced = f.depth, false
+			f.dropDepth, f.inProperties = f.depth, string(f.key) == "properties"
 		}
 	}
 }

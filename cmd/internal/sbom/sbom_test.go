@@ -104,7 +104,7 @@ func TestUnusualAndUnusableDocuments(t *testing.T) {
 		{components(many.String() + `{"name":"more"}`), "the limit is 50000 packages"},
 		{components(`{"name":"` + strings.Repeat("a", maxEntryBytes+1<<16) + `"}`), "components[0]: the document is too large"},
 		{components(`{"components":[` + strings.Repeat("{},", 2*maxEntryValues) + `{}]}`), "the limit of one entry"},
-		{"<bom><components><component>" + strings.Repeat("<a/>", 2*maxEntryValues), "the limit of one entry"},
+		{"<bom><components><component>" + strings.Repeat("<name/>", 2*maxEntryValues), "the limit of one entry"},
 		{components(`{"name":"a","version":1}`), `malformed: components[0]: unexpected number in the field "version"`},
 		{`{"bomFormat":"CycloneDX","components":{}}`, "malformed: components: expected a list"},
 		{components(`{"components":[` + strings.Repeat(nested+",", maxEntryValues/500) + `{}]}`), "the limit of one entry"},
@@ -128,6 +128,25 @@ func TestUnusualAndUnusableDocuments(t *testing.T) {
 		d, err := Parse(strings.NewReader(c.content))
 		if got := strings.ReplaceAll(fmt.Sprint(d.Packages, err), "   }", "}"); !strings.Contains(got, c.want) {
 			t.Errorf("%.80q: got %.200q, want %q", c.content, got, c.want)
+		}
+	}
+}
+
+func TestUnusedContentDoesNotCountTowardTheLimits(t *testing.T) {
+	long := strings.Repeat("a", maxEntryBytes+1<<16)
+	properties := `"properties":[` + strings.Repeat(`{"name":"a","value":"]}"},`, maxEntryValues) +
+		`{"value":"` + long + `"},{"value":"xz","name":"aquasecurity:trivy:SrcName"}]`
+	for name, content := range map[string]string{
+		"JSON": `{"bomFormat":"CycloneDX","metadata":{` + properties + `},"components":[{` + properties +
+			`,"name":"a","licenses":[{"expression":"MIT"}]}]}`,
+		"XML": `<c:bom xmlns:c="c"><!-- <a> ' --><c:components><component><description a="/>"><![CDATA[</a>` + long + `]]]></description>
+			<name><![CDATA[a]]></name><licenses><license><id>MIT</id><text>` + long + `</text></license></licenses><properties>` +
+			strings.Repeat(`<property name="a"/>`, 2*maxEntryValues) +
+			`<property name="aquasecurity:trivy:SrcName">xz</property></properties></component></c:components></c:bom>`,
+	} {
+		d, err := Parse(strings.NewReader(content))
+		if !slices.Equal(d.Packages, []Package{{Name: "a", License: "MIT", Source: "xz"}}) {
+			t.Errorf("%s: got %q and %v", name, d.Packages, err)
 		}
 	}
 }
