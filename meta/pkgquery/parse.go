@@ -117,12 +117,18 @@ func (p *parser) withoutGroup(kind, name string) []string {
 }
 
 var (
-	importPath   = regexp.MustCompile(`^[\w-]+\.[\w.-]+/[\w./~-]+$`)
+	importPath = regexp.MustCompile(`^[\w-]+\.[\w.-]+/[\w./~-]+$`)
+	// standardPath matches the packages of Go's standard library that have a slash, such as net/http.
+	standardPath = regexp.MustCompile(`^(archive|compress|container|crypto|database|debug|encoding|go|hash|html|image|index|io|log|` +
+		`math|mime|net|os|path|regexp|runtime|sync|text|time|unicode)/[\w/]+$`)
 	majorVersion = regexp.MustCompile(`^v([2-9]|\d\d+)$`)
 )
 
 // enclosingModules returns the patterns for the Go modules that may contain a package. Advisories name packages, but SBOMs list modules.
 func enclosingModules(name string) (patterns []string) {
+	if standardPath.MatchString(name) {
+		return []string{urlTerm("golang", "", "stdlib"), termWithoutURL + "stdlib"}
+	}
 	if !importPath.MatchString(name) {
 		return nil
 	}

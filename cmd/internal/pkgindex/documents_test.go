@@ -48,6 +48,7 @@ func TestPackagesAreFoundAsAdvisoriesNameThem(t *testing.T) {
 		"Go subpath":           {withURL("jwt", "pkg:golang/a.io/b/jwt@v5.2.1#v5"), `purl: "pkg:golang/a.io/b/jwt/v5@v5.2.1"`},
 		"Go module":            {withURL("jwt", "pkg:golang/a.io/b/jwt/v5@v5.2.1"), `purl: "pkg:golang/a.io/b/jwt@v5.2.1#v5"`},
 		"Go package":           {withURL("a.io/x/crypto", "pkg:golang/a.io/x/crypto"), `name: "a.io/x/crypto/ssh"; purl: "pkg:golang/a.io/x/crypto/ssh/agent"`},
+		"Go library":           {withURL("stdlib", "pkg:golang/stdlib@1.22.1"), `name: "net/http"; purl: "pkg:golang/crypto/tls"`},
 		"license with a comma": {components(`{"name":"a","licenses":[{"license":{"name":"GPL, version 2"}}]}`), `license: "GPL, version 2"`},
 		"unknown group":        {withURL("ldap", "pkg:maven/ldap/ldap@3"), `name: "org.acme:ldap"; purl: "pkg:maven/org.acme/ldap@3"`},
 		"no URL":               {bom("org.acme:ldap@3"), `purl: "pkg:maven/org.acme/ldap@3"; purl: "pkg:maven/ldap"`},

@@ -5596,7 +5596,7 @@ components:
       properties:
         coverage:
           allOf: [{$ref: '#/components/schemas/pontoon.admin.v1.ScanCoverage'}]
-          description: Set in the last message, which has no rankings.
+          description: Set in every message.
         rankings:
           $ref: '#/components/schemas/pontoon.admin.v1.SecurityRankings'
     pontoon.admin.v1.FieldChange:

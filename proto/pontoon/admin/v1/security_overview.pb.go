@@ -522,7 +522,7 @@ func (x *ExportSecurityOverviewRequest) GetRanking() string {
 type ExportSecurityOverviewResponse struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Rankings *SecurityRankings      `protobuf:"bytes,1,opt,name=rankings,proto3" json:"rankings,omitempty"`
-	// Set in the last message, which has no rankings.
+	// Set in every message.
 	Coverage      *ScanCoverage `protobuf:"bytes,2,opt,name=coverage,proto3" json:"coverage,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
