@@ -25,7 +25,7 @@ func TestTrivyIsAddedBesideOtherScannersAndContainers(t *testing.T) {
 		"the copy is the scanner":    strings.Contains(config, "trivy: "+installer.Command[2]),
 		"the other scanner is first": strings.Contains(config, "scanners:\n  - name: own"),
 		"a mirrored database":        strings.Contains(config, "TRIVY_DB_REPOSITORY: mirror.test/db:2"),
-		"limited memory":             strings.Contains(config, "GOMEMLIMIT: 400MiB") && strings.Contains(config, "concurrency: 1"),
+		"limited memory":             strings.Contains(config, "memory: 512MiB") && strings.Contains(config, "concurrency: 1"),
 		"other variables":            strings.Contains(config, "HTTPS_PROXY: proxy.test"),
 		"the mirror's login":         slices.ContainsFunc(node.Env, isPassword),
 		"unchanged volume claims":    reflect.DeepEqual(r.set().Spec.VolumeClaimTemplates, render(t, bucket).set().Spec.VolumeClaimTemplates),

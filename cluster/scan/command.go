@@ -1,6 +1,7 @@
 package scan
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -14,6 +15,8 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"golang.org/x/sync/errgroup"
 )
 
 const (
@@ -31,6 +34,7 @@ type runner struct {
 	home, scratch string
 	env           map[string]string
 	authority     func() []byte
+	memory        int64
 }
 
 // run runs a program and returns its standard output. The program gets no shell, no input, and only PATH from this
@@ -54,7 +58,7 @@ func (r runner) run(ctx context.Context, argv []string, t *target) (_ []byte, er
 	out, stderr := &limitedBuffer{limit: maxReport, onFull: stop}, &tailBuffer{}
 	cmd := exec.CommandContext(ctx, argv[0], argv[1:]...)
 	cmd.Dir, cmd.Env, cmd.Stdout, cmd.Stderr, cmd.WaitDelay = dir, env, out, stderr, pipeTimeout
-	switch err := runGroup(cmd); {
+	switch err := r.runGroup(ctx, cmd); {
 	case ctx.Err() != nil:
 		return nil, context.Cause(ctx)
 	case err != nil && !errors.Is(err, exec.ErrWaitDelay):
@@ -67,7 +71,7 @@ func (r runner) run(ctx context.Context, argv []string, t *target) (_ []byte, er
 }
 
 // runGroup runs a program in its own process group, and kills the whole group afterwards.
-func runGroup(cmd *exec.Cmd) error {
+func (r runner) runGroup(ctx context.Context, cmd *exec.Cmd) error {
 	runtime.LockOSThread() // Linux sends the parent-death signal when the starting thread exits
 	defer runtime.UnlockOSThread()
 	cmd.SysProcAttr = processGroupAttr()
@@ -76,9 +80,21 @@ func runGroup(cmd *exec.Cmd) error {
 		return err
 	}
 	_ = syscall.Setpriority(syscall.PRIO_PGRP, cmd.Process.Pid, niceness) // the program may have exited, or already have a lower priority
+	ctx, exited := context.WithCancel(ctx)
+	var watcher errgroup.Group
+	if r.memory > 0 {
+		watcher.Go(func() error {
+			err := watchMemory(ctx, cmd.Process.Pid, r.memory)
+			if err != nil {
+				_ = cmd.Cancel() // the program may have just exited
+			}
+			return err
+		})
+	}
 	err := cmd.Wait()
+	exited()
 	_ = cmd.Cancel() // the group is usually empty by now
-	return err
+	return cmp.Or(watcher.Wait(), err)
 }
 
 // prepareDir writes the files for a run into dir and returns the run's environment.

@@ -52,6 +52,8 @@ type Scanner struct {
 	// Timeout limits a scan, including its time in the scanner's own queue. Check is the interval between health checks.
 	// DatabaseAge is the age above which the scanner's database is reported as outdated.
 	Timeout, Check, DatabaseAge time.Duration
+	// Memory is the number of bytes above which a run of Trivy or Command is killed, on Linux. 0 means no limit.
+	Memory int64
 }
 
 // Config configures Scans. All fields except Scanners, HonourVEX, HonourCopiedVEX, Loopback, Bearer, Store and Cache are required.
@@ -122,7 +124,10 @@ type Scans struct {
 func Open(c Config) (*Scans, error) {
 	s := &Scans{cfg: c}
 	for _, scanner := range c.Scanners {
-		r := runner{home: filepath.Join(c.Directory, scanner.Name), scratch: s.scratch(), env: scanner.Env, authority: c.Authority}
+		r := runner{
+			home: filepath.Join(c.Directory, scanner.Name), scratch: s.scratch(),
+			env: scanner.Env, authority: c.Authority, memory: scanner.Memory,
+		}
 		switch {
 		case scanner.Trivy != "":
 			s.drivers = append(s.drivers, &trivy{runner: r, path: scanner.Trivy, transport: c.Transport})

@@ -105,6 +105,8 @@ func (s *scanner) keys(section string) []key {
 			doc: "Maximum number of concurrent scans. If it is above 1, one slot is reserved for new images."},
 		{path: "timeout", into: duration{&s.Timeout, time.Second, day}, def: "15m",
 			doc: "Timeout for one scan, including its time in the scanner's own queue."},
+		{path: "memory", into: byteSize{&s.Memory, 0, 1 << 40}, def: "0",
+			doc: "Memory above which a process of Trivy or the command is killed, so that its scan fails. Linux only; 0 means no limit."},
 		{path: "check", into: duration{&s.Check, time.Second, day}, def: "45s",
 			doc: "How often the scanner's health and the date of its database are checked."},
 		{path: "databaseage", into: duration{&s.DatabaseAge, time.Hour, 3650 * day}, def: "72h",

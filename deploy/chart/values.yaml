@@ -194,6 +194,7 @@ trivy:
   # More settings of this entry of scan.scanners, such as databaseage. These defaults leave memory for the node.
   settings:
     concurrency: 1
+    memory: 512MiB
     env:
       GOMEMLIMIT: 400MiB
   # The source of each pod's own volume for Trivy and its databases, such as ephemeral. Default: emptyDir.

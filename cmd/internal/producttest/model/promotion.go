@@ -13,7 +13,7 @@ func promotionFeature() Feature {
 
 // promote tags the image FromTag or Image of From as Repo:Tag. See runbooks/promote.md.
 func promote(s *Site, p *Prediction, op Op) {
-	endRequest := s.requestBy(op.From) // An alias is no source, but those who may pull the new name are told of the rename.
+	endRequest := s.requestBy(op.From) // An alias is no source, but the error reveals the new name to its readers.
 	mayPull := s.authorizeCall(p, op.User, "pull", s.resolve(op.From))
 	endRequest()
 	if !mayPull || !s.authorize(p, op.User, "push", op.Repo) {
