@@ -57,6 +57,7 @@ func (c claimCall) purge(ctx context.Context) error {
 			tag, image := item.GetTag(), nameOf(item.GetDigest())
 			if cmp.Or(c.Tag, tag) == tag && cmp.Or(c.Image, image) == image {
 				images = append(images, image)
+				c.purged = slices.Concat(c.purged, []string{image}, model.Images[image].Children)
 			}
 		}
 	}
@@ -115,6 +116,10 @@ func (c claimCall) checkUndo(ctx context.Context, command string, repos ...strin
 	maps.DeleteFunc(before, func(t pullTarget, _ string) bool { // A trash quota may purge an image, or reject its restore.
 		return c.trashLimits[path.Dir(cmp.Or(aliases[t.repo], t.repo))] > 0
 	})
+	hasPurged := c.Kind == "collect" && len(c.purged) > 0
+	if hasPurged { // An image that an admin has purged does not return to the trash (admin/trash.md).
+		maps.DeleteFunc(before, func(t pullTarget, _ string) bool { return slices.Contains(c.purged, t.image) })
+	}
 	content := c.siteContent(ctx)
 	out, err := run()
 	if err != nil {
@@ -133,7 +138,7 @@ func (c claimCall) checkUndo(ctx context.Context, command string, repos ...strin
 		return nil
 	}
 	lost := before.lostIn(c.pullAll(ctx, model.Operator, repos...))
-	if len(lost) == 0 && len(c.trashLimits) == 0 {
+	if len(lost) == 0 && len(c.trashLimits) == 0 && !hasPurged {
 		lost = missingFrom(c.siteContent(ctx), content)
 	}
 	c.check(undoRestores, len(lost) == 0, "%q after %s", lost, transcript)

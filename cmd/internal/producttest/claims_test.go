@@ -32,6 +32,7 @@ type claimRun struct {
 	rules       map[string]*metav1.MirrorRule // by direction
 	trashLimits map[string]int64              // by project
 	newRules    map[string][]string           // the protections that each project has added since a repository last left it
+	purged      []string                      // the images that were emptied from a trash, with their platforms
 	gatewayURL  string
 	outageMode  atomic.Pointer[string] // of the gateway; nil while it works
 }
