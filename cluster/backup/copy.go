@@ -64,8 +64,8 @@ type Copier struct {
 	Incarnation uint64
 	// Keys decrypt the originals for verification. The copies stay encrypted.
 	Keys crypt.Keys
-	// skipsDamaged makes CopyMissing also skip damaged snapshots and unreadable originals. Otherwise it skips only damaged segments.
-	skipsDamaged bool
+	// If skipped is not nil, CopyMissing also skips damaged snapshots and unreadable originals, and records them there.
+	skipped *skippedFiles
 }
 
 // CopyPosition is the progress of CopyNewest: the second archive can restore every index from Base to Index. The zero value is
@@ -241,7 +241,11 @@ func (c Copier) copyObjects(ctx context.Context, names []string) error {
 		group.Go(func() error {
 			err := c.copyObject(ctx, name)
 			damaged := errors.Is(err, errBadSnapshot) || errors.Is(err, errUnreadable)
-			if errors.Is(err, errBadSegment) || (damaged && c.skipsDamaged) {
+			if damaged && c.skipped != nil {
+				c.skipped.add(name, err)
+				return nil
+			}
+			if errors.Is(err, errBadSegment) {
 				return nil
 			}
 			return err

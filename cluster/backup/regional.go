@@ -41,6 +41,8 @@ type Regional struct {
 	auditCopied atomic.Bool
 	// equal holds the regions that Run has made equal and that have been available since. It may be nil.
 	equal atomic.Pointer[[]Region]
+	// damaged is the result of Damaged.
+	damaged atomic.Bool
 }
 
 var (

@@ -4,8 +4,10 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"path"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/pontoon-registry/pontoon/blobs/crypt"
@@ -31,6 +33,7 @@ func (a *Regional) Run(ctx context.Context, k *Keeper, keys crypt.Keys) error {
 	var backoff time.Duration
 	health.Schedule(ctx, time.Time{}, time.Time{})
 	defer a.equal.Store(nil)
+	defer a.damaged.Store(false)
 	for pace.Wait(ctx, pollInterval) {
 		regions := a.Available(ctx)
 		appeared := !containsAll(known, regions)
@@ -45,6 +48,7 @@ func (a *Regional) Run(ctx context.Context, k *Keeper, keys crypt.Keys) error {
 		a.equal.Store(nil)
 		health.Progress(ctx)
 		writing, err := a.equalize(ctx, k, keys, regions)
+		a.damaged.Store(errors.Is(err, errLatestDamaged))
 		if err != nil || writing {
 			backoff = job.Backoff{Initial: retryInitial, Max: retryMax}.Next(backoff)
 			due = time.Now().Add(backoff)
@@ -81,6 +85,9 @@ func (a *Regional) Pending(ctx context.Context) bool {
 	return equal == nil || a.missed.Load() || !containsAll(*equal, a.Available(ctx))
 }
 
+// Damaged reports whether copies are pending only because the latest backup is damaged. A verification replaces that backup.
+func (a *Regional) Damaged() bool { return a.damaged.Load() }
+
 func containsAll(set, regions []Region) bool {
 	return !slices.ContainsFunc(regions, func(r Region) bool { return !slices.ContainsFunc(set, r.is) })
 }
@@ -95,13 +102,16 @@ func (a *Regional) equalize(ctx context.Context, k *Keeper, keys crypt.Keys, reg
 	if err != nil {
 		return false, err
 	}
+	skipped := &skippedFiles{}
+	if latest := s.latest(); latest != nil {
+		skipped.latest, _ = parseName(latest.GetName() + manifestName)
+	}
 	hub, others := regions[0], regions[1:]
 	transfer := func(ctx context.Context, from, to Region) error {
 		if err := to.Owns(ctx); err != nil { // A damaged copy is deleted.
 			return err
 		}
-		// The verification replaces a damaged backup, but it waits until no copies are pending.
-		return Copier{From: from.Archive, To: to.Archive, ClusterID: s.clusterID, Keys: keys, skipsDamaged: true}.copyNeeded(ctx, s)
+		return Copier{From: from.Archive, To: to.Archive, ClusterID: s.clusterID, Keys: keys, skipped: skipped}.copyNeeded(ctx, s)
 	}
 	var errs []error
 	for _, r := range others { // One at a time, so that each object is fetched once.
@@ -111,7 +121,32 @@ func (a *Regional) equalize(ctx context.Context, k *Keeper, keys crypt.Keys, reg
 	writing = slices.ContainsFunc(s.rows, func(b meta.BackupItem) bool {
 		return b.GetPlace() == PlaceArchive && b.GetState() == metav1.BackupState_BACKUP_STATE_OPEN
 	})
-	return writing, errors.Join(errs...)
+	return writing, cmp.Or(errors.Join(errs...), skipped.err)
+}
+
+// errLatestDamaged means that all copies were made, except for damaged files that a restore of the latest state needs.
+var errLatestDamaged = errors.New("the latest backup cannot be copied to all regions")
+
+// skippedFiles records whether a Copier has skipped a file of the latest snapshot, or of the log after it.
+type skippedFiles struct {
+	latest Place
+
+	mu  sync.Mutex // guards err while the Copier runs
+	err error
+}
+
+func (s *skippedFiles) add(name string, cause error) {
+	p, _ := parseName(name)
+	isOlder := p.Index < s.latest.Index
+	if p.First > 0 {
+		isOlder = p.Last <= s.latest.Index
+	}
+	if p.Incarnation < s.latest.Incarnation || isOlder {
+		return
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.err = health.Advise(fmt.Errorf("%w: %w", errLatestDamaged, cause), "run `pontoon backup save`")
 }
 
 // copyNeeded copies the kept snapshots, their log and the audit log. It skips expired backups, which a region still has after an

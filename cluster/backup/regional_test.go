@@ -228,6 +228,25 @@ func TestASnapshotThatNoRegionHasIntactHoldsNoOtherCopies(t *testing.T) {
 	})
 }
 
+func TestCopiesOfAnUnreadableLatestBackupArePendingUntilTheNextBackup(t *testing.T) {
+	withRegions(t, func(t *testing.T, f *regionalFixture) {
+		chunk := f.rows()[0].GetName() + chunkName(0)
+		f.regions[2].down.Store(true)
+		time.Sleep(5 * time.Second)
+		f.check(f.regions[2].store.Delete(t.Context(), chunk))
+		f.regions[0].unreadable.Store(&chunk)
+		f.regions[2].down.Store(false)
+		time.Sleep(time.Minute)
+		if !f.Pending(t.Context()) || !f.Damaged() {
+			t.Error("no copies are pending, but a region lacks the latest backup")
+		}
+		time.Sleep(20 * time.Minute)
+		if f.Pending(t.Context()) || f.Damaged() {
+			t.Error("copies are still pending")
+		}
+	})
+}
+
 // BACKUP-5
 func TestASweepKeepsTheLogOfABackupInAnUnavailableRegion(t *testing.T) {
 	withRegions(t, func(t *testing.T, f *regionalFixture) {

@@ -67,7 +67,7 @@ func (r *registry) regionBackups(region, location string) *protection.Site {
 		Lag: func(context.Context) (time.Duration, error) { return 0, nil },
 		Open: func(ctx context.Context) (uint64, error) {
 			archived, err := r.archivedLog()
-			if err == nil && r.backupCopiesPending(ctx) {
+			if err == nil && r.isCopyingBackups(ctx) {
 				err = fmt.Errorf("%w: backups are being copied between the regions", protection.ErrPending)
 			}
 			return archived.Head, cmp.Or(r.checkRegionUsable(ctx, region), r.pause().CheckBackups(), err)

@@ -115,3 +115,9 @@ func (r *registry) backupCopiesPending(ctx context.Context) bool {
 	archive, regional := r.backup.archive.(*backup.Regional)
 	return regional && archive.Pending(ctx)
 }
+
+// isCopyingBackups reports whether a verification should wait for copies of backups.
+func (r *registry) isCopyingBackups(ctx context.Context) bool {
+	archive, regional := r.backup.archive.(*backup.Regional)
+	return regional && archive.Pending(ctx) && !archive.Damaged()
+}
