@@ -11,12 +11,12 @@ func TestScannersAreReadWithTheirDefaultsAndWithoutShowingSecrets(t *testing.T) 
 scan:
   scanners:
     - {name: a, url: "https://a.test", headers: {Authorization: Bearer CANARY}, repositories: ["prod/**"]}
-    - {name: t, trivy: trivy, env: {TRIVY_USERNAME: u}, concurrency: 1}
+    - {name: t, trivy: trivy, env: {TRIVY_USERNAME: u}, concurrency: 1, memory: 1KiB}
     - {name: c, command: [/bin/scan, "a, b"], timeout: 1h}
 `, "REGISTRY_SCAN_SCANNERS_1_ENV_TRIVY_PASSWORD=CANARY")
-	const want = "[{a https://a.test  map[Authorization:[Bearer CANARY]]  [] map[] [prod/**] 2 15m0s 45s 72h0m0s} " +
-		"{t   map[] trivy [] map[TRIVY_PASSWORD:CANARY TRIVY_USERNAME:u] [] 1 15m0s 45s 72h0m0s} " +
-		"{c   map[]  [/bin/scan a, b] map[] [] 2 1h0m0s 45s 72h0m0s}]"
+	const want = "[{a https://a.test  map[Authorization:[Bearer CANARY]]  [] map[] [prod/**] 2 15m0s 45s 72h0m0s 0} " +
+		"{t   map[] trivy [] map[TRIVY_PASSWORD:CANARY TRIVY_USERNAME:u] [] 1 15m0s 45s 72h0m0s 1024} " +
+		"{c   map[]  [/bin/scan a, b] map[] [] 2 1h0m0s 45s 72h0m0s 0}]"
 	if got := fmt.Sprint(c.Scan.Scanners); got != want {
 		t.Errorf("got %s", got)
 	}
