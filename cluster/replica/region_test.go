@@ -86,7 +86,7 @@ func TestARegionWhoseStoreRejectsCopiesStillServesLayers(t *testing.T) {
 		l := c.pushTo(1<<20, "eu")
 		check(t, c.pull("us1", l, 0, l.Size))
 		c.regions["us"].acceptPuts()
-		time.Sleep(2 * untilCopied)
+		time.Sleep(retryDelay.Max*3/2 + untilCopied) // The copy may have reached its longest delay, which pace.Wait extends by up to half.
 		c.expectIn("us", l)
 	})
 }
