@@ -110,7 +110,7 @@ func (d *drill) uploadBulk(ctx context.Context) error {
 		op := model.Op{Kind: "upload", User: model.Operator, Repo: bulkName(i) + "/app", Name: bulkName(i)}
 		_, err := d.send(ctx, op)
 		if outcomeOf(err) == model.Refused { // The freezes of a run end within this time.
-			time.Sleep(2 * time.Minute)
+			time.Sleep(2*time.Minute + time.Second) // After exactly two minutes, the server closes the idle connection.
 			_, err = d.send(ctx, op)
 		}
 		if err != nil {
