@@ -155,6 +155,9 @@ func moveUser(s *Site, p *Prediction, op Op) {
 // freeName deletes the user Name with all roles.
 func freeName(s *Site, p *Prediction, op Op) {
 	s.authorizeCall(p, op.User, "administer", "**")
+	if s.subject(op.User) == "user:"+op.Name { // Admins cannot delete their own accounts.
+		p.Refuse(Permissions, Refused)
+	}
 	p.Commit = func(Result) {
 		delete(s.People.IDs, op.Name)
 		delete(s.People.Renames, op.Name)
