@@ -26,12 +26,12 @@ const (
 // accessFeature declares the commands, key ranges and events of access rules and secrets.
 var accessFeature = feature{
 	commands: []commandSpec{
-		command(versionOfAccess, adminOfAny, withChange(accounts.applyPolicy)),
-		command(versionOfAccess, accounts.mayIssue, withChange(accounts.issueSecret)),
-		command(versionOfAccess, accounts.mayRevoke, withChange(accounts.revokeSecret)),
-		command(versionOfAccess, accounts.mayDisable, withChange(accounts.disableSubject)),
-		command(versionOfAccess, nodesOnly, withChange(accounts.notePassword)),
-		command(versionOfAccess, nodesOnly, withChange(accounts.noteUses)),
+		command(version5, adminOfAny, withChange(accounts.applyPolicy)),
+		command(version5, accounts.mayIssue, withChange(accounts.issueSecret)),
+		command(version5, accounts.mayRevoke, withChange(accounts.revokeSecret)),
+		command(version5, accounts.mayDisable, withChange(accounts.disableSubject)),
+		command(version5, nodesOnly, withChange(accounts.notePassword)),
+		command(version5, nodesOnly, withChange(accounts.noteUses)),
 	},
 	ranges: []keyRange{
 		{rangePolicyHistory, "policy history", restoreNewest},
@@ -201,7 +201,7 @@ func (a Access) Preview(rights policy.Rights, c *metav1.ApplyPolicy) (*metav1.Po
 		err = a.Elsewhere()
 	}
 	if err == nil && policy.HasExceptions(next) {
-		if err := needsVersion(versionOfSafeguards, a.system); err != nil {
+		if err := needsVersion(version10, a.system); err != nil {
 			return nil, err
 		}
 	}

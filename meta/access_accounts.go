@@ -23,10 +23,10 @@ const (
 // accountFeature declares the commands, key ranges and events of accounts of external identity providers.
 var accountFeature = feature{
 	commands: []commandSpec{
-		command(versionOfExternalAuth, nodesOnly, withChange(accounts.noteAccount)),
-		command(versionOfExternalAuth, adminOfAll, withChange(accounts.forgetAccount)),
-		command(versionOfExternalAuth, nodesOnly, withChange(accounts.tradeToken)),
-		command(versionOfSafeguards, nodesOnly, withChange(accounts.swapFailedBinds)),
+		command(version7, nodesOnly, withChange(accounts.noteAccount)),
+		command(version7, adminOfAll, withChange(accounts.forgetAccount)),
+		command(version7, nodesOnly, withChange(accounts.tradeToken)),
+		command(version10, nodesOnly, withChange(accounts.swapFailedBinds)),
 	},
 	ranges: []keyRange{
 		{rangeAccount, "range 0x38", restoreNewest},
@@ -53,7 +53,7 @@ const (
 )
 
 // Elsewhere returns KIND_UNSUPPORTED until the cluster version supports external identity providers.
-func (a Access) Elsewhere() error { return needsVersion(versionOfExternalAuth, a.system) }
+func (a Access) Elsewhere() error { return needsVersion(version7, a.system) }
 
 // Account returns the account of a user from an external identity provider, or nil if there is none. A store error is
 // reported by the View's next call that returns an error.

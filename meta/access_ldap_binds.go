@@ -24,7 +24,7 @@ func failedBindsKey(entry []byte) []byte { return append(prefixKey(nil, rangeFai
 // FailedBinds returns the row of an LDAP directory entry, even if it has expired, or nil. entry is the SHA-256 of the
 // entry's ID. The error is KIND_UNSUPPORTED until the cluster version supports these rows.
 func (a Access) FailedBinds(entry [sha256.Size]byte) (*metav1.FailedBinds, error) {
-	if err := needsVersion(versionOfSafeguards, a.system); err != nil {
+	if err := needsVersion(version10, a.system); err != nil {
 		return nil, err
 	}
 	if row := (&metav1.FailedBinds{}); a.r.read(failedBindsKey(entry[:]), row) {

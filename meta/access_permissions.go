@@ -47,7 +47,7 @@ func identityOf(a *metav1.Actor) policy.Identity {
 // authorize checks the actor's permission for a command. It runs before any check that could reveal what exists (META-8).
 func (t accounts) authorize(cmd boundCommand) (err error) {
 	var id policy.Identity
-	if t.tx.system.GetVersion() >= versionOfAccess { // below this version, nodes that ignore subjects apply the same log
+	if t.tx.system.GetVersion() >= version5 { // below this version, nodes that ignore subjects apply the same log
 		id = identityOf(t.tx.env.GetActor())
 	}
 	if t.tx.rights, err = t.tx.access().Rights(id); err != nil || id.Subject == "" {

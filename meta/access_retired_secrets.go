@@ -42,7 +42,7 @@ func (r *rows) withRevocation(s SecretItem) *metav1.Secret {
 
 // retire records that a robot's secret cannot be issued again, and its revocation if it has one.
 func (t accounts) retire(s SecretItem) {
-	if t.tx.system.GetVersion() < versionOfRevocations || !strings.HasPrefix(s.Subject, policy.KindRobot) {
+	if t.tx.system.GetVersion() < version11 || !strings.HasPrefix(s.Subject, policy.KindRobot) {
 		return
 	}
 	if t.tx.retiredSecret(s.ID).GetRevoked() == nil {

@@ -18,8 +18,8 @@ const (
 // sessionFeature declares the commands, key ranges and events of console sessions.
 var sessionFeature = feature{
 	commands: []commandSpec{
-		command(versionOfConsole, mayOpenSession, withChange(sessions.open)),
-		command(versionOfConsole, nodesOnly, withChange(sessions.end)),
+		command(version9, mayOpenSession, withChange(sessions.open)),
+		command(version9, nodesOnly, withChange(sessions.end)),
 	},
 	ranges: []keyRange{
 		{rangeSession, "range 0x98", restoreDrop}, // a restore must not revive a session that has ended
@@ -59,7 +59,7 @@ func (s sessionItem) expiryKey() []byte {
 }
 
 // Sessions returns KIND_UNSUPPORTED until the cluster version supports sessions.
-func (a Access) Sessions() error { return needsVersion(versionOfConsole, a.system) }
+func (a Access) Sessions() error { return needsVersion(version9, a.system) }
 
 // Session returns a session, even if it has expired, or nil if there is none.
 func (a Access) Session(subject, id string) (*metav1.Session, error) {

@@ -113,7 +113,7 @@ func (ev *evaluator) ruleName() string { return cmp.Or(ev.newName, ev.repository
 // are strict only from cluster version 10 on, so that older log entries replay with their original results. Pulls are not
 // logged, so they are always strict.
 func (ev *evaluator) strict() bool {
-	return ev.pulling || ev.system.GetVersion() >= versionOfSafeguards
+	return ev.pulling || ev.system.GetVersion() >= version10
 }
 
 type rulingKey struct {
@@ -143,7 +143,7 @@ func (v *View) evaluatorWith(p *metav1.VerdictPolicy, repository string, now int
 // admissionRules returns the admission rules that cover a repository. It checks the cluster version, because a restore
 // may have brought a policy into a cluster whose version does not support it.
 func admissionRules(p *metav1.VerdictPolicy, system *metav1.System, repository string) (rules []admissionRule) {
-	if system.GetVersion() < versionOfRemotes {
+	if system.GetVersion() < version8 {
 		return nil
 	}
 	for _, r := range p.GetRequirements() {
@@ -345,7 +345,7 @@ func (t *change) checkAdmission() error {
 // allowsPushes reports whether a rule checks only pulls.
 func (ev *evaluator) allowsPushes(rule admissionRule) bool {
 	g, _ := rule.(*metav1.Gate)
-	return g.GetAllowPushes() && ev.system.GetVersion() >= versionOfRevocations
+	return g.GetAllowPushes() && ev.system.GetVersion() >= version11
 }
 
 // checkMove evaluates one tag move. clock is the time against which trash windows are compared.

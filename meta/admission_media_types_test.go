@@ -27,6 +27,6 @@ func TestLayerTypesKeepTheirMeaningForTagMovesBeforeVersion10(t *testing.T) {
 	c.expect(c.view().MayMove(app, "prod", d, c.wall), "pending")
 	before, err := c.view().Suppose()
 	c.must(err)
-	before.system = &metav1.System{Version: versionOfConsole}
+	before.system = &metav1.System{Version: version9}
 	c.must(before.MayMove(app, "prod", d, c.wall))
 }

@@ -130,7 +130,7 @@ func TestWalkImagesVisitsEachImageOnceWithAnyPageSize(t *testing.T) {
 }
 
 func TestThePreviewOfARenamePredictsWhetherARevocationFollows(t *testing.T) {
-	for version, want := range map[uint32]Compliance{versionOfScaling - 1: Met, versionOfScaling: Unmet} {
+	for version, want := range map[uint32]Compliance{version12 - 1: Met, version12: Unmet} {
 		for _, kind := range []string{"IMAGE", "KEY"} {
 			c := newAdmissionFixtureOfVersion(t, version)
 			c.signed = map[Digest]*metav1.Judgement{}

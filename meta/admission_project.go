@@ -57,7 +57,7 @@ func policyProject(repository string) string {
 // the same reason as admissionRules.
 func (r *rows) effectivePolicy(registry *metav1.VerdictPolicy, system *metav1.System, repository string) *metav1.VerdictPolicy {
 	project := policyProject(repository)
-	if project == "" || system.GetVersion() < versionOfSafeguards {
+	if project == "" || system.GetVersion() < version10 {
 		return registry
 	}
 	own := r.projectRules(project)
@@ -95,7 +95,7 @@ func (v *View) ProjectPolicy(project string) (*metav1.VerdictPolicy, error) {
 
 // ProjectSigners returns a project's signers with their keys, named PROJECT/NAME.
 func (v *View) ProjectSigners(project string) ([]*metav1.Signer, error) {
-	if v.system.GetVersion() < versionOfSafeguards {
+	if v.system.GetVersion() < version10 {
 		return nil, v.err
 	}
 	return qualifiedSigners(project, v.projectPolicy(project)), v.err

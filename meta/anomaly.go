@@ -18,7 +18,7 @@ const (
 
 // anomalyFeature declares the command, key ranges and event of alerts on unusual pulls.
 var anomalyFeature = feature{
-	commands: []commandSpec{command(versionOfSafeguards, nodesOnly, (*txn).recordAnomalies)},
+	commands: []commandSpec{command(version10, nodesOnly, (*txn).recordAnomalies)},
 	ranges: []keyRange{
 		{rangeAnomalyAlert, "anomaly alert", restoreKeep},
 		{rangePullProfile, "pull profile", restoreKeep},
@@ -121,7 +121,7 @@ func (t *change) addAlert(state *metav1.AnomalyState, a *metav1.AnomalyAlert) {
 // AnomalyState returns the state of anomaly detection, which is empty if detection has never run. The error is
 // KIND_UNSUPPORTED until the cluster version supports it.
 func (v *View) AnomalyState() (*metav1.AnomalyState, error) {
-	if err := needsVersion(versionOfSafeguards, v.system); err != nil {
+	if err := needsVersion(version10, v.system); err != nil {
 		return nil, err
 	}
 	return v.anomalyState(), v.err

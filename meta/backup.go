@@ -13,10 +13,10 @@ const rangeBackup byte = 0x25 // name id -> Backup
 // backupFeature declares the commands, key ranges and events of backups.
 var backupFeature = feature{
 	commands: []commandSpec{
-		command(versionOfGC, adminOfAll, withChange(backups.openBackup)),
-		command(versionOfGC, adminOfAll, withChange(backups.completeBackup)),
-		command(versionOfGC, adminOfAll, withChange(backups.retireBackup)),
-		command(versionOfGC, adminOfAll, withChange(backups.forgetBackup)),
+		command(version3, adminOfAll, withChange(backups.openBackup)),
+		command(version3, adminOfAll, withChange(backups.completeBackup)),
+		command(version3, adminOfAll, withChange(backups.retireBackup)),
+		command(version3, adminOfAll, withChange(backups.forgetBackup)),
 	},
 	ranges: []keyRange{{rangeBackup, "backup", restoreDrop}},
 	actions: actionNames{

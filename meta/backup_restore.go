@@ -249,24 +249,24 @@ func (r *restorer) copyNewestRanges() {
 	needsSafeguards := needsRevocations || newest.hasPrefix(prefixKey(nil, rangeProjectRules))
 	for _, prefix := range prefixesRestoredBy(restoreNewest) {
 		r.drop(prefix)
-		if (prefix == rangeAccessSource || prefix == rangeDelegated) && !needsSafeguards && r.system.GetVersion() < versionOfSafeguards {
+		if (prefix == rangeAccessSource || prefix == rangeDelegated) && !needsSafeguards && r.system.GetVersion() < version10 {
 			continue // a lower version would not delete these rows with their objects (META-22)
 		}
 		newest.scan(prefixKey(nil, prefix), nil, func(k, value []byte) bool {
-			r.version = versionOfAccess // Apply authorizes from this version on. Without such rows, a downgrade stays possible.
+			r.version = version5 // Apply authorizes from this version on. Without such rows, a downgrade stays possible.
 			r.set(bytes.Clone(k), bytes.Clone(value))
 			return r.err == nil
 		})
 	}
 	if needsSafeguards {
-		r.version = versionOfSafeguards
+		r.version = version10
 	}
 	if needsRevocations {
-		r.version = versionOfRevocations
+		r.version = version11
 	}
 	r.version = max(r.version, optionsVersion(m.rules.Policy()), optionsVersion(m.verdicts)) // a lower version would ignore them
-	if m.system.GetVersion() >= versionOfScaling && newest.hasNamedUsers() {
-		r.version = versionOfScaling // a lower version would not reserve their names
+	if m.system.GetVersion() >= version12 && newest.hasNamedUsers() {
+		r.version = version12 // a lower version would not reserve their names
 	}
 	r.rewriteTombstones(newest, m.rules)
 	r.returnRevocations(newest)
@@ -300,7 +300,7 @@ func (r *restorer) rewriteTombstones(newest *rows, rules *policy.Rules) {
 // writeIdentity writes the new cluster's identity and first index. It is the last step.
 func (r *restorer) writeIdentity() {
 	row := r.withVersion(r.system, max(r.system.GetVersion(), r.version))
-	if r.system.GetVersion() < versionOfSafeguards && row.GetVersion() >= versionOfSafeguards {
+	if r.system.GetVersion() < version10 && row.GetVersion() >= version10 {
 		r.put(prefixKey(nil, rangeActivityBackfill), &metav1.ActivityBackfill{Next: prefixKey(nil, rangeRepository)})
 	}
 	row.Restored = &metav1.Restored{
@@ -310,7 +310,7 @@ func (r *restorer) writeIdentity() {
 	row.ClusterId, row.Epoch, row.Life, row.Incarnation = r.to.ClusterID, r.to.Epoch, r.to.Life, row.GetIncarnation()+1
 	row.Term, row.Leader, row.Uploads, row.MemberIncarnation = r.term, "", 0, 0
 	row.Recovered = nil
-	if s := r.retentionState(); row.GetVersion() >= versionOfHistory {
+	if s := r.retentionState(); row.GetVersion() >= version6 {
 		row.Skipped += restoreTime
 		s.PullsLost = &metav1.Stamp{Index: r.index, ClusterTime: r.clock, WallTime: r.to.WallTime}
 		r.put(prefixKey(nil, rangeRetentionState), s)

@@ -15,7 +15,7 @@ import (
 // The pause of an outdated cluster is stored as a freeze of all repositories by a node. It therefore needs no finalized upgrade,
 // and nodes of earlier releases reject pushes too.
 const (
-	versionOfOutdated = versionOfRevocations
+	versionOfOutdated = version11
 	// outdatedPrefix starts the reason of that freeze. It must never change.
 	outdatedPrefix = "this cluster is read-only, because "
 	// outdatedFreeze is the time from the moment at which the cluster became outdated to the end of the freeze.
@@ -59,7 +59,7 @@ func PauseOutdated(cause string, age int64) *metav1.Command {
 // paused reports whether the cluster is paused after a restore or a recovery. It is false if the cluster version has no
 // command to resume.
 func paused(system *metav1.System) bool {
-	return system.GetRecovered().GetPaused() || (system.GetRestored().GetPaused() && system.GetVersion() >= versionOfExternalAuth)
+	return system.GetRecovered().GetPaused() || (system.GetRestored().GetPaused() && system.GetVersion() >= version7)
 }
 
 // resumeOutdated ends both kinds of pause, and starts a new incarnation with the same members. From version 12 on, it
@@ -67,7 +67,7 @@ func paused(system *metav1.System) bool {
 func (t *change) resumeOutdated(c *metav1.ResumeWebhooks) (*metav1.Result, error) {
 	all := t.freezes(policy.Everything)
 	i := slices.IndexFunc(all, func(f *metav1.Freeze) bool { return isOutdatedFreeze(f, t.system) })
-	dismisses := t.system.GetVersion() >= versionOfScaling && c.GetIncarnation() > t.system.GetIncarnation()
+	dismisses := t.system.GetVersion() >= version12 && c.GetIncarnation() > t.system.GetIncarnation()
 	if i < 0 && !dismisses {
 		return countResult(0, false), nil
 	}

@@ -21,10 +21,10 @@ const (
 var blobFeature = feature{
 	commands: []commandSpec{
 		// A mount checks the quota because a sparse manifest may be waiting for the blob.
-		command(versionOfStart, mayCopy, (*txn).mountBlob, changesRepository, checksQuota),
-		command(versionOfStart, mayPush, (*txn).confirmContent, ignoresFreeze, idempotent),
-		command(versionOfStart, mayDelete, (*txn).deleteBlob, changesRepository, allowedInProxy),
-		command(versionOfStart, adminOfAll, (*txn).markLost, idempotent),
+		command(version1, mayCopy, (*txn).mountBlob, changesRepository, checksQuota),
+		command(version1, mayPush, (*txn).confirmContent, ignoresFreeze, idempotent),
+		command(version1, mayDelete, (*txn).deleteBlob, changesRepository, allowedInProxy),
+		command(version1, adminOfAll, (*txn).markLost, idempotent),
 	},
 	ranges: []keyRange{
 		{rangeReference, "reference", restoreKeep},

@@ -76,7 +76,7 @@ func (t *contents) condemn(store, key string, size int64, multipart string) {
 // version 11 on, its deletion waits only for the delay.
 func (t *contents) discard(store, key string, size int64, multipart string) {
 	index := t.index
-	if t.system.GetVersion() >= versionOfRevocations {
+	if t.system.GetVersion() >= version11 {
 		index = 0
 	}
 	t.condemnAt(index, store, key, size, multipart)

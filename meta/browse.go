@@ -50,7 +50,7 @@ func TagPage[T any](v *View, repository string, q Query, item func(TagItem) T) (
 		l = sortInMemory(0, all)
 		l.versions = true
 	case NewestFirst, OldestFirst:
-		if err := needsVersion(versionOfConsole, v.system); err != nil {
+		if err := needsVersion(version9, v.system); err != nil {
 			return Page[T]{}, err
 		}
 		head[0], l.rank = rangeTagsByTime, timeRankBytes

@@ -15,7 +15,7 @@ const rangeCheckpoint byte = 0xf7 // SHA-256 of the job and the layer -> LayerCh
 
 // checkpointFeature declares the command and the key range with which jobs record their progress within a large layer.
 var checkpointFeature = feature{
-	commands: []commandSpec{command(versionOfSafeguards, nodesOnly, withContents(checkpoints.save))},
+	commands: []commandSpec{command(version10, nodesOnly, withContents(checkpoints.save))},
 	ranges:   []keyRange{{rangeCheckpoint, "layer checkpoint", restoreDrop}}, // the original cluster may still continue the copies
 }
 
@@ -34,7 +34,7 @@ func checkpointKey(id []byte) []byte { return append([]byte{rangeCheckpoint}, id
 // LayerCheckpoint returns the state that a job has saved, or nil. The error is KIND_UNSUPPORTED until the cluster version
 // supports checkpoints.
 func (v *View) LayerCheckpoint(id [sha256.Size]byte) ([]byte, error) {
-	if err := needsVersion(versionOfSafeguards, v.system); err != nil {
+	if err := needsVersion(version10, v.system); err != nil {
 		return nil, err
 	}
 	row := &metav1.LayerCheckpoint{}

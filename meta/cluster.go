@@ -22,10 +22,10 @@ const (
 // clusterFeature declares the commands, key ranges and events of the cluster as a whole.
 var clusterFeature = feature{
 	commands: []commandSpec{
-		command(versionOfStart, nodesOnly, withChange(cluster.initCluster), beforeInit, idempotent),
-		command(versionOfStart, nodesOnly, withChange(cluster.openTerm), beforeInit, idempotent),
-		command(versionOfStart, adminOfAll, (*txn).finalizeUpgrade),
-		command(versionOfRaises, nodesOnly, withChange(cluster.raiseIncarnation)),
+		command(version1, nodesOnly, withChange(cluster.initCluster), beforeInit, idempotent),
+		command(version1, nodesOnly, withChange(cluster.openTerm), beforeInit, idempotent),
+		command(version1, adminOfAll, (*txn).finalizeUpgrade),
+		command(version2, nodesOnly, withChange(cluster.raiseIncarnation)),
 	},
 	ranges: []keyRange{
 		{rangeSystem, "system", restoreRewrite},
@@ -85,16 +85,16 @@ func (t cluster) initCluster(c *metav1.InitCluster) (*metav1.Result, error) {
 		return nil, ErrFormat
 	}
 	first := &metav1.Policy{Rules: c.GetPolicy().GetRules(), Revision: 1, Applied: t.tx.stamp()}
-	hasFirst := len(first.GetRules()) > 0 && c.GetVersion() >= versionOfSafeguards
+	hasFirst := len(first.GetRules()) > 0 && c.GetVersion() >= version10
 	if errs := policy.Check(first); hasFirst && len(errs) > 0 {
 		return nil, invalid(metav1.Noun_NOUN_POLICY, "first access rules: %v", errs[0])
 	}
 	row := proto.CloneOf(t.tx.system)
 	row.ClusterId, row.Epoch, row.Incarnation = c.GetClusterId(), c.GetEpoch(), c.GetIncarnation()
 	row.Version, row.Name = c.GetVersion(), c.GetName()
-	row.FoundedWithTrash = c.GetVersion() >= versionOfHistory
+	row.FoundedWithTrash = c.GetVersion() >= version6
 	t.tx.putSystem(row)
-	if c.GetScrub() && c.GetVersion() >= versionOfSafeguards {
+	if c.GetScrub() && c.GetVersion() >= version10 {
 		t.tx.put(prefixKey(nil, rangeScrub), t.tx.newScrub(true))
 	}
 	t.tx.event(&metav1.Event{Action: metav1.Action_ACTION_INIT_CLUSTER, Subject: c.GetClusterId()})
@@ -103,7 +103,7 @@ func (t cluster) initCluster(c *metav1.InitCluster) (*metav1.Result, error) {
 		t.tx.rules = t.tx.rules.WithPolicy(first)
 		t.tx.event(&metav1.Event{Action: metav1.Action_ACTION_APPLY_POLICY, Subject: "1"})
 	}
-	if c.GetUser() != nil && c.GetVersion() >= versionOfRevocations {
+	if c.GetUser() != nil && c.GetVersion() >= version11 {
 		return localUsers(t).create(c.GetUser())
 	}
 	return nil, nil
@@ -172,7 +172,7 @@ func (t *change) checkInitialized() error {
 // anonymousLimit returns the limit that the cluster's settings put on access without a login.
 func anonymousLimit(system *metav1.System) policy.AnonymousLimit {
 	switch {
-	case system.GetVersion() < versionOfRevocations:
+	case system.GetVersion() < version11:
 	case system.GetSettings().GetForbidPublic():
 		return policy.AnonymousNoAccess
 	case system.GetSettings().GetForbidAnonymousPush():

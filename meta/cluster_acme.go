@@ -11,8 +11,8 @@ const rangeAcme byte = 0x5c // (single row) -> Acme
 // acmeFeature declares the commands, key ranges and events of ACME certificates.
 var acmeFeature = feature{
 	commands: []commandSpec{
-		command(versionOfExternalAuth, nodesOnly, (*txn).putAcme),
-		command(versionOfExternalAuth, adminOfAll, (*txn).renewCertificate),
+		command(version7, nodesOnly, (*txn).putAcme),
+		command(version7, adminOfAll, (*txn).renewCertificate),
 	},
 	ranges: []keyRange{{rangeAcme, "range 0x5c", restoreNewest}},
 	actions: actionNames{

@@ -17,9 +17,9 @@ const rangeJoinToken byte = 0xbd // name id -> JoinToken
 // the cluster secret that it leads to is more powerful than any role.
 var joinTokenFeature = feature{
 	commands: []commandSpec{
-		command(versionOfRevocations, nodesOnly, (*txn).createJoinToken),
-		command(versionOfRevocations, nodesOnly, (*txn).redeemJoinToken),
-		command(versionOfRevocations, adminOfAll, (*txn).revokeJoinToken),
+		command(version11, nodesOnly, (*txn).createJoinToken),
+		command(version11, nodesOnly, (*txn).redeemJoinToken),
+		command(version11, adminOfAll, (*txn).revokeJoinToken),
 	},
 	ranges: []keyRange{{rangeJoinToken, "join token", restoreDrop}}, // a restore must not revive a used token
 	actions: actionNames{

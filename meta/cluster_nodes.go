@@ -11,8 +11,8 @@ const rangeNode byte = 0x08 // name id -> Node
 // nodeFeature declares the commands, key ranges and events of cluster membership.
 var nodeFeature = feature{
 	commands: []commandSpec{
-		command(versionOfStart, nodesOnly, withChange(cluster.putNode), beforeInit),
-		command(versionOfStart, adminOfAll, withChange(cluster.removeNode)),
+		command(version1, nodesOnly, withChange(cluster.putNode), beforeInit),
+		command(version1, adminOfAll, withChange(cluster.removeNode)),
 	},
 	ranges: []keyRange{{rangeNode, "node", restoreDrop}},
 	actions: actionNames{

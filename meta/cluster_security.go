@@ -57,7 +57,7 @@ func (a Access) RequiresLogin() bool {
 // inheritsSafeguards reports whether the stored settings come from the former primary site of a failover.
 func (t cluster) inheritsSafeguards() bool {
 	system := t.tx.system
-	return system.GetVersion() >= versionOfScaling && (awaitsFirstLeader(system) || system.GetSettings().GetInherited())
+	return system.GetVersion() >= version12 && (awaitsFirstLeader(system) || system.GetSettings().GetInherited())
 }
 
 // inheritSafeguards makes s at least as strict as the stored settings. The inheritance ends once a leader's own are that strict.

@@ -45,10 +45,10 @@ func (t cluster) raiseVersion(c *metav1.RaiseVersion) (*metav1.Result, error) {
 		}
 	}
 	t.tx.putSystem(t.tx.withVersion(t.tx.system, next))
-	if current < versionOfSafeguards && next >= versionOfSafeguards {
+	if current < version10 && next >= version10 {
 		t.tx.startActivityBackfill()
 	}
-	if current < versionOfRevocations && next >= versionOfRevocations {
+	if current < version11 && next >= version11 {
 		accounts(t).retireEarlierSecrets()
 	}
 	t.tx.markPullsLost() // earlier versions did not count all pulls
@@ -60,13 +60,13 @@ func (t cluster) raiseVersion(c *metav1.RaiseVersion) (*metav1.Result, error) {
 func (r *rows) withVersion(system *metav1.System, next uint32) *metav1.System {
 	row, current := proto.CloneOf(system), system.GetVersion()
 	row.Version = next
-	if current < versionOfHistory && next >= versionOfHistory {
+	if current < version6 && next >= version6 {
 		row.Unmetered = prefixKey(nil, rangeReference)
 	}
-	if current < versionOfConsole && next >= versionOfConsole {
+	if current < version9 && next >= version9 {
 		row.Unordered = r.firstTag()
 	}
-	if current < versionOfScaling && next >= versionOfScaling {
+	if current < version12 && next >= version12 {
 		row.UnindexedHistory = r.first(prefixKey(nil, rangeHistory), prefixKey(nil, rangeHistory+1))
 	}
 	return row
@@ -102,14 +102,14 @@ func (t cluster) raiseIncarnation(c *metav1.RaiseIncarnation) (*metav1.Result, e
 	}
 	row := proto.CloneOf(t.tx.system)
 	row.Incarnation, row.MemberIncarnation = c.GetIncarnation(), 0
-	if row.GetVersion() >= versionOfGC {
+	if row.GetVersion() >= version3 {
 		if n := len(c.GetLife()); n > maxName {
 			return nil, tooLarge(metav1.Noun_NOUN_CLUSTER, "life: got %d bytes, at most %d are accepted", n, maxName)
 		}
 		row.Life = c.GetLife() // even if empty, because the previous value is obsolete
 	}
 	row.Recovered = nil
-	if row.GetVersion() >= versionOfScaling && IsGuestLife(row.GetLife()) {
+	if row.GetVersion() >= version12 && IsGuestLife(row.GetLife()) {
 		row.Recovered = &metav1.Recovered{Index: t.tx.index, Paused: true}
 	}
 	t.tx.putSystem(row)
@@ -123,7 +123,7 @@ func (t cluster) raiseIncarnation(c *metav1.RaiseIncarnation) (*metav1.Result, e
 // Version 1 did not check this.
 func (t cluster) checkNodeVersion(n *metav1.Node) error {
 	current := t.tx.system.GetVersion()
-	if current < versionOfRaises || supportsVersion(n, current) {
+	if current < version2 || supportsVersion(n, current) {
 		return nil
 	}
 	return Refuse(metav1.Kind_KIND_UNSUPPORTED, metav1.Noun_NOUN_NODE,

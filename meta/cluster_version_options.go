@@ -74,10 +74,10 @@ func (b *applyBatch) setMinDecoded(version uint32) error {
 // rejected or evaluated some of them. If Apply would not result in hash, the function therefore behaves like that release. This
 // is the only way to reach the handlers' own version checks for those fields.
 func (s *State) Replayer(entries []LogEntry, hash []byte) func([]LogEntry) ([][]*metav1.Result, error) {
-	if s.latest.Load().system.GetVersion() >= versionOfSafeguards || !s.wouldDiverge(entries, hash) {
+	if s.latest.Load().system.GetVersion() >= version10 || !s.wouldDiverge(entries, hash) {
 		return s.Apply
 	}
-	return func(entries []LogEntry) ([][]*metav1.Result, error) { return s.apply(entries, versionOfSafeguards) }
+	return func(entries []LogEntry) ([][]*metav1.Result, error) { return s.apply(entries, version10) }
 }
 
 // wouldDiverge reports whether Apply would succeed with a hash other than the given one. It leaves errors for Apply to report.

@@ -12,7 +12,7 @@ func (v *View) CheckScheduleVersion(schedule string) error {
 	if _, interval, _ := strings.Cut(schedule, "@every "); !strings.ContainsAny(interval, "dw") {
 		return nil
 	}
-	if err := needsVersion(versionOfSafeguards, v.system); err != nil {
+	if err := needsVersion(version10, v.system); err != nil {
 		return Refuse(metav1.Kind_KIND_UNSUPPORTED, metav1.Noun_NOUN_CLUSTER,
 			"schedule %q: %v, or write the interval in hours", schedule, err)
 	}

@@ -170,7 +170,7 @@ func (b *applyBatch) applyCommands(e LogEntry) ([]*metav1.Result, error) {
 		results[i] = r
 		changed = max(changed, b.txn.changed)
 	}
-	if b.system.GetVersion() < versionOfScaling {
+	if b.system.GetVersion() < version12 {
 		return results, nil
 	}
 	return results, b.recordEntry(e, before, changed)
@@ -180,7 +180,7 @@ func (b *applyBatch) applyCommands(e LogEntry) ([]*metav1.Result, error) {
 func (b *applyBatch) advanceClock(e *metav1.Entry) error {
 	clock := &metav1.Clock{ClusterTime: max(b.clock.GetClusterTime(), e.GetClusterTime()), WallTime: e.GetWallTime()}
 	b.clock = clock
-	if b.system.GetVersion() >= versionOfScaling {
+	if b.system.GetVersion() >= version12 {
 		return nil // recordEntry writes the row.
 	}
 	value, err := encoding.Marshal(clock)
@@ -239,7 +239,7 @@ func (b *applyBatch) execute(index uint64, n uint32, c *metav1.Command) (*metav1
 	case errors.As(err, &rejection):
 		t.reset(b)
 		result = &metav1.Result{Refusal: rejection.Proto()}
-		if t.system.GetVersion() < versionOfRevocations {
+		if t.system.GetVersion() < version11 {
 			result.Refusal.Detail = nil
 		}
 	case err != nil:

@@ -13,7 +13,7 @@ const (
 
 // originFeature declares the commands and key ranges of the deduplication of retried commands.
 var originFeature = feature{
-	commands: []commandSpec{command(versionOfStart, nodesOnly, withChange(origins.registerOrigin), beforeInit)},
+	commands: []commandSpec{command(version1, nodesOnly, withChange(origins.registerOrigin), beforeInit)},
 	ranges: []keyRange{
 		{rangeOrigin, "origin", restoreDrop},
 		{rangeOriginResult, "origin result", restoreDrop},

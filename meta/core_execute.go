@@ -13,7 +13,7 @@ func (t *txn) execute(c *metav1.Command) (*metav1.Result, error) {
 	if err == nil && t.rules != rules && t.tracksRenames() && t.changedProtections(rules) {
 		t.followProtections(rules)
 	}
-	if err == nil && t.system.GetVersion() >= versionOfSafeguards {
+	if err == nil && t.system.GetVersion() >= version10 {
 		t.dropStaleSources()
 	}
 	return result, err
@@ -26,7 +26,7 @@ func (t *txn) executeCommand(c *metav1.Command) (*metav1.Result, error) {
 	if err := cmp.Or(accounts{&t.change}.authorize(cmd), mirrors{&t.change}.checkScope(c, changed)); err != nil {
 		return nil, err
 	}
-	if cmd.version >= versionOfHistory && t.system.GetVersion() < cmd.version {
+	if cmd.version >= version6 && t.system.GetVersion() < cmd.version {
 		return nil, needsVersion(cmd.version, t.system)
 	}
 	var proxyErr error

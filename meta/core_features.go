@@ -62,16 +62,16 @@ const NewestVersion = 12
 //	   security settings for standbys, which a failover keeps; webhooks behind an HTTP proxy
 //	   user names are reserved, and roles and objects follow a renamed user
 const (
-	versionOfStart        = 1
-	versionOfRaises       = 2
-	versionOfGC           = 3
-	versionOfLinks        = 4
-	versionOfAccess       = 5
-	versionOfHistory      = 6
-	versionOfExternalAuth = 7
-	versionOfRemotes      = 8
-	versionOfConsole      = 9
-	versionOfSafeguards   = 10
-	versionOfRevocations  = 11
-	versionOfScaling      = 12
+	version1  = 1
+	version2  = 2
+	version3  = 3
+	version4  = 4
+	version5  = 5
+	version6  = 6
+	version7  = 7
+	version8  = 8
+	version9  = 9
+	version10 = 10
+	version11 = 11
+	version12 = 12
 )

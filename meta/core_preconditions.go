@@ -11,7 +11,7 @@ import (
 // A command may state what its sender saw in a preview, and is then rejected with KIND_CONFLICT if it would affect more
 // than that. A form that is submitted twice or late therefore does no harm.
 
-func (t *change) supportsPreconditions() bool { return t.system.GetVersion() >= versionOfConsole }
+func (t *change) supportsPreconditions() bool { return t.system.GetVersion() >= version9 }
 
 // checkSeen applies checkUnwritten to a command's precondition, if it has one.
 func (t *change) checkSeen(repository, tag string, d Digest, seen uint64) error {

@@ -9,7 +9,7 @@ import (
 
 // Nodes of older releases ignore these fields, and all nodes must reach the same state (META-7).
 func TestPreconditionsAreIgnoredBeforeUpgrade(t *testing.T) {
-	for version, want := range map[int]metav1.Kind{versionOfConsole - 1: metav1.Kind_KIND_UNSPECIFIED, versionOfConsole: metav1.Kind_KIND_CONFLICT} {
+	for version, want := range map[int]metav1.Kind{version9 - 1: metav1.Kind_KIND_UNSPECIFIED, version9: metav1.Kind_KIND_CONFLICT} {
 		s := newStoryRunner(t)
 		s.must(fmt.Sprintf("init version=%d\nterm n=1 keep=1h\nput repo=r digest=@m tags=a,b\nfreeze repos=x/** ttl=1h why=move", version))
 		secret := func(id byte) *metav1.Command {
@@ -35,14 +35,14 @@ func TestPreconditionsAreIgnoredBeforeUpgrade(t *testing.T) {
 		s.must("put repo=w digest=@p\nput repo=w digest=@i children=@p")
 		s.accepted(&metav1.Command{Kind: &metav1.Command_DeleteManifest{DeleteManifest: &metav1.DeleteManifest{Repository: "w", Digest: digestOf("i").Bytes(), Whole: true}}})
 		v = s.state.View()
-		if _, err := v.Manifest("w", digestOf("p")); (err != nil) != (version == versionOfConsole) || (err != nil) != v.DeletesWhole() {
+		if _, err := v.Manifest("w", digestOf("p")); (err != nil) != (version == version9) || (err != nil) != v.DeletesWhole() {
 			t.Errorf("version %d: the platform of an image that went whole: %v", version, err)
 		}
 		v.Close()
 		s.accepted(&metav1.Command{Kind: &metav1.Command_DeleteRepository{DeleteRepository: &metav1.DeleteRepository{Repository: "r", Limit: 1, Patience: 1}}})
 		s.clock++
 		s.must("put repo=other digest=@m")
-		if got := len(s.pendingCleanup()) > 0; got != (version == versionOfConsole) {
+		if got := len(s.pendingCleanup()) > 0; got != (version == version9) {
 			t.Errorf("version %d: a deletion that was cut is a chore: %t", version, got)
 		}
 	}

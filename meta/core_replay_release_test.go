@@ -39,7 +39,7 @@ type recordedEntry struct {
 func TestReleasedLogsReplayToTheSameHashes(t *testing.T) {
 	t.Run("18b9dbf", func(t *testing.T) { replayRecordedLogs(t, releasedLogs, 0) })
 	// Two logs use fields of version 10 at version 9, where Apply follows 18b9dbf. They replay as a backup does: see Replayer.
-	t.Run("be82395", func(t *testing.T) { replayRecordedLogs(t, releasedLogsOfVersion10, versionOfSafeguards) })
+	t.Run("be82395", func(t *testing.T) { replayRecordedLogs(t, releasedLogsOfVersion10, version10) })
 }
 
 func replayRecordedLogs(t *testing.T, file string, minDecoded uint32) {

@@ -31,7 +31,7 @@ const (
 
 // credentialFeature declares the command and key ranges of credentials that were imported from another registry.
 var credentialFeature = feature{
-	commands: []commandSpec{command(versionOfRevocations, nodesOnly, withChange(credentials.importAll))},
+	commands: []commandSpec{command(version11, nodesOnly, withChange(credentials.importAll))},
 	ranges: []keyRange{
 		{rangeCredential, "imported credential", restoreNewest},
 		{rangeCredentialName, "imported credential name", restoreNewest},

@@ -17,9 +17,9 @@ const (
 // eventFeature declares the commands, key ranges and events of events and their consumers.
 var eventFeature = feature{
 	commands: []commandSpec{
-		command(versionOfStart, nodesOnly, (*txn).trimEvents, idempotent),
-		command(versionOfAccess, nodesOnly, (*txn).moveCursor),
-		command(versionOfAccess, adminOfAll, (*txn).keepAudit),
+		command(version1, nodesOnly, (*txn).trimEvents, idempotent),
+		command(version5, nodesOnly, (*txn).moveCursor),
+		command(version5, adminOfAll, (*txn).keepAudit),
 	},
 	ranges: []keyRange{
 		{rangeEvent, "event", restoreRewrite},
@@ -44,7 +44,7 @@ func (t *change) event(e *metav1.Event) {
 	if t.rights.Subject() != "" {
 		e.Credential, e.Rule = cmp.Or(t.env.GetActor().GetSecret(), t.env.GetActor().GetTrust()), t.grantingRule(e)
 	}
-	if t.system.GetVersion() >= versionOfSafeguards {
+	if t.system.GetVersion() >= version10 {
 		e.Workload = t.env.GetActor().GetWorkload()
 	}
 	t.addContentDetails(e)
@@ -85,7 +85,7 @@ func (t *change) trimEvents(c *metav1.TrimEvents) (*metav1.Result, error) {
 		}
 		return !more
 	})
-	if last := (&metav1.Event{}); len(keys) > 0 && t.system.GetVersion() >= versionOfAccess && t.read(keys[len(keys)-1], last) {
+	if last := (&metav1.Event{}); len(keys) > 0 && t.system.GetVersion() >= version5 && t.read(keys[len(keys)-1], last) {
 		index, n := cutPosition(keys[len(keys)-1][1:])
 		t.put(prefixKey(nil, rangeTrimmed), &metav1.Cursor{Index: index, N: n, WallTime: last.GetWallTime()})
 	}

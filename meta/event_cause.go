@@ -70,7 +70,7 @@ func EventCause(e *metav1.Event) string {
 // explicitCause returns the cause to store with the command's content events, or "" if EventCause can derive it.
 func (t *change) explicitCause() string {
 	switch {
-	case t.system.GetVersion() < versionOfSafeguards:
+	case t.system.GetVersion() < version10:
 		return ""
 	case t.cause.GetOnce():
 		return CauseBulkDelete

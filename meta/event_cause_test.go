@@ -26,10 +26,10 @@ func (l timeline) causedBy(want string, commands ...string) {
 }
 
 func TestEventsReportTheirCause(t *testing.T) {
-	for _, version := range []int{versionOfConsole, versionOfSafeguards} {
+	for _, version := range []int{version9, version10} {
 		l := timelineAt(t, version)
 		since10 := func(cause, before string) string {
-			if version < versionOfSafeguards {
+			if version < version10 {
 				return before
 			}
 			return cause

@@ -15,7 +15,7 @@ type Followers struct{ v *View }
 func (v *View) Followers() Followers { return Followers{v} }
 
 // Possible reports whether the cluster version supports event consumers.
-func (f Followers) Possible() bool { return f.v.system.GetVersion() >= versionOfAccess }
+func (f Followers) Possible() bool { return f.v.system.GetVersion() >= version5 }
 
 // Cursor returns the position of a consumer. node is empty for a leader job.
 func (f Followers) Cursor(node, name string) (at EventCursor, found bool, err error) {

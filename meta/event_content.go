@@ -69,7 +69,7 @@ func ClientText(header string) string {
 // addContentDetails adds the details that event consumers need, because they may read the event after the content was
 // deleted.
 func (t *change) addContentDetails(e *metav1.Event) {
-	if t.system.GetVersion() < versionOfExternalAuth || ContentAction(e.GetAction()) == "" {
+	if t.system.GetVersion() < version7 || ContentAction(e.GetAction()) == "" {
 		return
 	}
 	e.Host, e.UserAgent, e.Cause = t.env.GetHost(), t.env.GetUserAgent(), t.explicitCause()
@@ -77,7 +77,7 @@ func (t *change) addContentDetails(e *metav1.Event) {
 	case metav1.Action_ACTION_PUT_TAG:
 		t.withManifest(t.manifest(e.GetRepository(), d), e)
 	case metav1.Action_ACTION_DELETE_TAG:
-		e.Cached = t.system.GetVersion() >= versionOfRevocations && isCached(t.repository(e.GetRepository()))
+		e.Cached = t.system.GetVersion() >= version11 && isCached(t.repository(e.GetRepository()))
 	case metav1.Action_ACTION_PUSH_BLOB, metav1.Action_ACTION_MOUNT_BLOB:
 		e.Size = t.blob(d).GetSize()
 	}
@@ -85,7 +85,7 @@ func (t *change) addContentDetails(e *metav1.Event) {
 
 // withManifest adds a manifest's media type and size to e, and returns e.
 func (t *change) withManifest(row *metav1.Manifest, e *metav1.Event) *metav1.Event {
-	if t.system.GetVersion() >= versionOfExternalAuth {
+	if t.system.GetVersion() >= version7 {
 		e.MediaType, e.Size = row.GetMediaType(), row.GetSize()
 	}
 	return e

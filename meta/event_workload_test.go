@@ -9,7 +9,7 @@ import (
 // At version 9, Apply must write the same events as nodes that do not know the field.
 func TestEventsNameTheWorkloadSinceVersion10(t *testing.T) {
 	const id = "spiffe://example.org/ci"
-	for version, want := range map[uint32]string{versionOfConsole: "", versionOfSafeguards: id} {
+	for version, want := range map[uint32]string{version9: "", version10: id} {
 		c := newAdmissionFixtureOfVersion(t, version)
 		c.by = &metav1.Actor{Name: "robot:ci", Workload: id}
 		c.image("one")

@@ -16,7 +16,7 @@ const rangeFreeze byte = 0x50 // name first component, or ** -> Freezes
 
 // freezeFeature declares the commands, key ranges and events of freezes.
 var freezeFeature = feature{
-	commands: []commandSpec{command(versionOfExternalAuth, adminOfRepositories, (*txn).setFreeze)},
+	commands: []commandSpec{command(version7, adminOfRepositories, (*txn).setFreeze)},
 	ranges:   []keyRange{{rangeFreeze, "freeze", restoreKeep}},
 	actions: actionNames{
 		metav1.Action_ACTION_FREEZE:     "freeze.set",

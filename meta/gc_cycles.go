@@ -16,13 +16,13 @@ const (
 // gcFeature declares the commands, key ranges and events of garbage collection.
 var gcFeature = feature{
 	commands: []commandSpec{
-		command(versionOfGC, adminOfAll, withContents(cycles.requestCycle)),
-		command(versionOfGC, nodesOnly, withContents(cycles.beginCycle)),
-		command(versionOfGC, nodesOnly, withContents(cycles.advanceCycle)),
-		command(versionOfGC, nodesOnly, withContents(cycles.condemnBlobs)),
-		command(versionOfGC, nodesOnly, withContents(cycles.forgetKeys)),
-		command(versionOfGC, nodesOnly, (*txn).deleteUntagged, ignoresFreeze, endsAsCollected),
-		command(versionOfLinks, nodesOnly, withContents(cycles.linkManifests), idempotent),
+		command(version3, adminOfAll, withContents(cycles.requestCycle)),
+		command(version3, nodesOnly, withContents(cycles.beginCycle)),
+		command(version3, nodesOnly, withContents(cycles.advanceCycle)),
+		command(version3, nodesOnly, withContents(cycles.condemnBlobs)),
+		command(version3, nodesOnly, withContents(cycles.forgetKeys)),
+		command(version3, nodesOnly, (*txn).deleteUntagged, ignoresFreeze, endsAsCollected),
+		command(version4, nodesOnly, withContents(cycles.linkManifests), idempotent),
 	},
 	ranges: []keyRange{
 		{rangeCollection, "collection", restoreDrop},
@@ -169,7 +169,7 @@ func (t cycles) advanceCycle(c *metav1.AdvanceCycle) (*metav1.Result, error) {
 		run.Outcome, run.Ended, run.Cursor = c.GetOutcome(), t.tx.stamp(), nil
 		t.archiveCycle(row, run)
 		row.Running = nil
-		if t.tx.system.GetVersion() >= versionOfSafeguards {
+		if t.tx.system.GetVersion() >= version10 {
 			row.LastEnded = t.tx.index
 		}
 	}

@@ -33,7 +33,7 @@ const maxAncestors = 16
 // is the case if no tag keeps the manifest and no pull was recorded in the last quarter of the grace period: the image
 // could be deleted before a batched report arrives.
 func (v *View) PullIsUrgent(repository string, d Digest, now int64) (bool, error) {
-	if v.Stale() || v.system.GetVersion() < versionOfHistory ||
+	if v.Stale() || v.system.GetVersion() < version6 ||
 		now-v.pulls(repository, d).GetLastWallTime() < v.settings().GetGrace()/4 || isCached(v.repository(repository)) {
 		return false, v.err
 	}

@@ -20,7 +20,7 @@ import (
 
 // backfillPending reports whether the backfill has yet to finish. Until then no blob counts as unneeded.
 func (r *rows) backfillPending(system *metav1.System, c *metav1.Collection) bool {
-	return system.GetVersion() >= versionOfLinks && c.GetLinking().GetEnded() == nil
+	return system.GetVersion() >= version4 && c.GetLinking().GetEnded() == nil
 }
 
 // linkOptional links a manifest to its optional blobs. A blob that the repository had at the cluster time clock, or got

@@ -22,7 +22,7 @@ var sealFeature = feature{
 
 const (
 	// SealVersion is the first cluster version that supports seals and the release of leftovers.
-	SealVersion = versionOfScaling
+	SealVersion = version12
 	// MaxRunningAttempts limits the attempts that a seal leaves out.
 	MaxRunningAttempts = 1000
 	// maxSeals and sealLife limit the rows. The orphans of a dropped seal become leftovers.

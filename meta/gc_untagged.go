@@ -22,7 +22,7 @@ import (
 
 // recordDeparture records the deletion of a manifest that has referrers in the repository.
 func (t *contents) recordDeparture(repository string, d Digest) {
-	if t.system.GetVersion() < versionOfGC || !t.hasPrefix(inRepository(nil, rangeReferrer, repository, d)) {
+	if t.system.GetVersion() < version3 || !t.hasPrefix(inRepository(nil, rangeReferrer, repository, d)) {
 		return
 	}
 	t.put(inRepository(nil, rangeDeparted, repository, d), &metav1.Departed{Since: t.clock})
@@ -30,7 +30,7 @@ func (t *contents) recordDeparture(repository string, d Digest) {
 
 // clearDeparture deletes the record of a manifest's deletion.
 func (t *contents) clearDeparture(repository string, d Digest) {
-	if t.system.GetVersion() < versionOfGC {
+	if t.system.GetVersion() < version3 {
 		return
 	}
 	if key := inRepository(nil, rangeDeparted, repository, d); t.has(key) {
@@ -94,13 +94,13 @@ func (r *rows) collectible(
 	reason = WhyUntagged{Confirmed: row.GetConfirmed(), Subject: Digest(row.GetSubject())}
 	if clock-row.GetConfirmed() < grace ||
 		r.hasPrefix(inRepository(nil, rangeTagged, repository, d)) || r.hasPrefix(inRepository(nil, rangeChild, repository, d)) ||
-		(system.GetVersion() >= versionOfLinks && r.hasTaggedReferrer(repository, d, 1)) ||
+		(system.GetVersion() >= version4 && r.hasTaggedReferrer(repository, d, 1)) ||
 		(pins{r, repository, clock - system.GetSkipped()}).checkImage(false, d) != nil ||
 		r.freeze(repository, clock-system.GetSkipped()) != nil ||
 		r.proxyOf(repository) != nil { // a cache evicts by last use, and is often pulled from by digest
 		return reason, false
 	}
-	if system.GetVersion() >= versionOfSafeguards && r.usedWithin(repository, d, clock, grace) {
+	if system.GetVersion() >= version10 && r.usedWithin(repository, d, clock, grace) {
 		return reason, false
 	}
 	if reason.Subject == "" {
@@ -183,7 +183,7 @@ func (t trash) collectedWindow(repository string, row *metav1.Manifest, former [
 
 // claimCollected adds the history entry that keeps a collected image in the trash. holdIfClaimed adds that of a referrer.
 func (t trash) claimCollected(repository string, d Digest, row *metav1.Manifest, former []Value) {
-	if t.tx.system.GetVersion() < versionOfScaling || len(row.GetSubject()) > 0 {
+	if t.tx.system.GetVersion() < version12 || len(row.GetSubject()) > 0 {
 		return
 	}
 	l, keep := t.tx.life(repository), t.collectedWindow(repository, row, former)
@@ -269,12 +269,12 @@ func (s *manifestMarker) check(key string) (out UntaggedManifest, deletable bool
 		return out, false
 	}
 	out.Why, deletable = v.collectible(out.Repository, out.Digest, out.Manifest, v.ClusterTime(), v.system)
-	if deletable && v.system.GetVersion() < versionOfSafeguards { // Apply checks pulls only from version 10 on
+	if deletable && v.system.GetVersion() < version10 { // Apply checks pulls only from version 10 on
 		deletable = !v.usedWithin(out.Repository, out.Digest, v.ClusterTime(), v.settings().GetGrace())
 	}
 	if deletable {
 		held := Window(v.system, out.Repository, "") > 0
-		getsEntry := out.Why.Subject != "" || v.system.GetVersion() >= versionOfScaling
+		getsEntry := out.Why.Subject != "" || v.system.GetVersion() >= version12
 		out.Held = (held && getsEntry) || v.hasPrefix(v.life(out.Repository).key(rangeClaim, out.Digest))
 		out.Why.Signed = held && len(v.fallbackTags(v.rules, out.Repository, out.Digest)) > 0
 	}

@@ -20,13 +20,13 @@ const (
 // adoptionFeature declares the commands, key ranges and events of stores that are imported in place.
 var adoptionFeature = feature{
 	commands: []commandSpec{
-		command(versionOfRemotes, adminOfAll, withContents(imports.adoptStore)),
-		command(versionOfRemotes, adminOfAll, withContents(imports.decideStore)),
-		command(versionOfRemotes, adminOfAll, (*txn).adoptContent, changesRepository, checksQuota, endsAsDeleted),
-		command(versionOfRemotes, adminOfAll, (*txn).regainBlobs),
-		command(versionOfRemotes, nodesOnly, withContents(imports.noteVerified)),
-		command(versionOfRemotes, nodesOnly, withContents(imports.openCopies)),
-		command(versionOfRemotes, nodesOnly, withContents(imports.commitCopies)),
+		command(version8, adminOfAll, withContents(imports.adoptStore)),
+		command(version8, adminOfAll, withContents(imports.decideStore)),
+		command(version8, adminOfAll, (*txn).adoptContent, changesRepository, checksQuota, endsAsDeleted),
+		command(version8, adminOfAll, (*txn).regainBlobs),
+		command(version8, nodesOnly, withContents(imports.noteVerified)),
+		command(version8, nodesOnly, withContents(imports.openCopies)),
+		command(version8, nodesOnly, withContents(imports.commitCopies)),
 	},
 	ranges: []keyRange{
 		{rangeAdoptedStore, "adopted store", restoreKeep},

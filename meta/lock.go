@@ -11,10 +11,10 @@ const rangeLock byte = 0x22 // name lock -> Lock
 // lockFeature declares the commands, key ranges and events of locks.
 var lockFeature = feature{
 	commands: []commandSpec{
-		command(versionOfStart, adminOfAll, withChange(locks.acquireLock)),
-		command(versionOfStart, adminOfAll, withChange(locks.renewLock)),
-		command(versionOfStart, adminOfAll, withChange(locks.releaseLock)),
-		command(versionOfStart, nodesOnly, withChange(locks.expireLocks), idempotent),
+		command(version1, adminOfAll, withChange(locks.acquireLock)),
+		command(version1, adminOfAll, withChange(locks.renewLock)),
+		command(version1, adminOfAll, withChange(locks.releaseLock)),
+		command(version1, nodesOnly, withChange(locks.expireLocks), idempotent),
 	},
 	ranges: []keyRange{{rangeLock, "lock", restoreDrop}},
 	actions: actionNames{
@@ -59,7 +59,7 @@ func isHeld(l *metav1.Lock, clock int64) bool {
 }
 
 func (t locks) isFetchLock(name string) bool {
-	return strings.HasPrefix(name, FetchLocks) && t.tx.system.GetVersion() >= versionOfRemotes
+	return strings.HasPrefix(name, FetchLocks) && t.tx.system.GetVersion() >= version8
 }
 
 func (t locks) emitEvent(action metav1.Action, name string) {

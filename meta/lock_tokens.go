@@ -65,7 +65,7 @@ func (v *View) LockGrant(name string, token uint64) (uint64, error) {
 
 // startTokenSeries raises the fencing tokens above those of the log entries that a new incarnation has lost.
 func (t *change) startTokenSeries() {
-	if t.system.GetVersion() >= versionOfScaling {
+	if t.system.GetVersion() >= version12 {
 		t.put(fencingKey(), t.fencingTokens().withSeries(t.index, t.index, t.wall))
 	}
 }

@@ -18,7 +18,7 @@ func tokenAfter(t *testing.T, s *State, entries uint64) uint64 {
 }
 
 func TestFencingTokensIncreaseAcrossAnySequenceOfRestores(t *testing.T) {
-	for _, version := range []uint32{versionOfRevocations, NewestVersion} {
+	for _, version := range []uint32{version11, NewestVersion} {
 		l := newTimeline(t)
 		l.do(fmt.Sprintf(`raise_version {version: %d}`, version))
 		states, now := []*State{l.State}, time.Date(2250, 1, 1, 0, 0, 0, 0, time.UTC)

@@ -19,9 +19,9 @@ const (
 // manifestFeature declares the commands and key ranges of manifests.
 var manifestFeature = feature{
 	commands: []commandSpec{
-		command(versionOfStart, mayPutManifest, (*txn).putManifest, changesRepository, checksQuota),
-		command(versionOfStart, mayDeleteManifest, (*txn).deleteManifest, changesRepository, allowedInProxy, endsAsDeleted),
-		command(versionOfStart, nodesOnly, (*txn).addPulls),
+		command(version1, mayPutManifest, (*txn).putManifest, changesRepository, checksQuota),
+		command(version1, mayDeleteManifest, (*txn).deleteManifest, changesRepository, allowedInProxy, endsAsDeleted),
+		command(version1, nodesOnly, (*txn).addPulls),
 	},
 	ranges: []keyRange{
 		{rangeManifestBody, "manifest body", restoreKeep},
@@ -61,7 +61,7 @@ func (t *txn) putManifest(c *metav1.PutManifest) (*metav1.Result, error) {
 	if err != nil {
 		return nil, err
 	}
-	if t.system.GetVersion() >= versionOfLinks {
+	if t.system.GetVersion() >= version4 {
 		if err := m.setOptional(c.GetOptionalBlobs()); err != nil {
 			return nil, err
 		}
@@ -127,7 +127,7 @@ func (t *txn) writesCached(repository string) bool {
 	if t.fetching() {
 		return true
 	}
-	return t.restoring && t.system.GetVersion() >= versionOfRevocations && isCached(t.repository(repository))
+	return t.restoring && t.system.GetVersion() >= version11 && isCached(t.repository(repository))
 }
 
 // checkReferences verifies that everything a manifest references is live in the repository, or is allowed to be absent
@@ -181,14 +181,14 @@ func (t *txn) writeManifest(
 		Blobs: packAll(m.blobs), Children: packAll(m.children), Large: c.GetUpload() != nil,
 		OptionalBlobs: packAll(m.optional),
 	}
-	if row.GetLarge() && t.system.GetVersion() >= versionOfSafeguards {
+	if row.GetLarge() && t.system.GetVersion() >= version10 {
 		row.Nature = cmp.Or(c.GetNature(), old.GetNature())
 		row.SignatureHashes = c.GetSignatureHashes()
 		if len(row.SignatureHashes) == 0 {
 			row.SignatureHashes = old.GetSignatureHashes()
 		}
 	}
-	if t.restoring && t.system.GetVersion() >= versionOfScaling { // the pusher may delete more than others (checkFormerTags)
+	if t.restoring && t.system.GetVersion() >= version12 { // the pusher may delete more than others (checkFormerTags)
 		held := t.held(cmp.Or(t.restoredFrom, t.life(repository)), m.digest)
 		row.Pushed.Actor = held.GetManifest().GetPushed().GetActor()
 	}
@@ -203,7 +203,7 @@ func (t *txn) writeManifest(
 		if !sameFacts(old, row) {
 			t.dropLinks(repository, m.digest, old, true)
 		}
-		if old.GetMediaType() != row.GetMediaType() && t.system.GetVersion() >= versionOfAccess {
+		if old.GetMediaType() != row.GetMediaType() && t.system.GetVersion() >= version5 {
 			t.event(t.withManifest(row, &metav1.Event{
 				Action:     metav1.Action_ACTION_PUSH_MANIFEST,
 				Repository: repository,
@@ -340,7 +340,7 @@ func (t *txn) deleteManifest(c *metav1.DeleteManifest) (*metav1.Result, error) {
 	}
 	t.dropManifest(repository, d, row, true)
 	t.event(&metav1.Event{Action: metav1.Action_ACTION_DELETE_MANIFEST, Repository: repository, Before: d.Bytes()})
-	if t.cause.GetForEver() || (c.GetWhole() && t.system.GetVersion() >= versionOfConsole) {
+	if t.cause.GetForEver() || (c.GetWhole() && t.system.GetVersion() >= version9) {
 		t.scheduleDependents(repository, d, row)
 	}
 	return nil, nil

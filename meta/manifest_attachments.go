@@ -30,4 +30,4 @@ func (v *View) RepositoriesWith(d Digest, n int) (out []string, err error) {
 }
 
 // DeletesWhole reports whether the cluster version supports DeleteManifest.whole.
-func (v *View) DeletesWhole() bool { return v.system.GetVersion() >= versionOfConsole }
+func (v *View) DeletesWhole() bool { return v.system.GetVersion() >= version9 }

@@ -79,7 +79,7 @@ func (t *txn) pushedCopy(c *metav1.PutManifest, m manifestRefs, old *metav1.Mani
 
 // externalCopy describes a new manifest from a mirror, an import or a merge. Layers that clients have added to its cosign tag stay theirs.
 func (t *txn) externalCopy(c *metav1.PutManifest) *metav1.ManifestCopy {
-	if t.system.GetVersion() < versionOfScaling || len(c.GetTags()) != 1 || !IsSignatureList(c.GetTags()[0]) {
+	if t.system.GetVersion() < version12 || len(c.GetTags()) != 1 || !IsSignatureList(c.GetTags()[0]) {
 		return &metav1.ManifestCopy{External: true}
 	}
 	previous := t.manifest(c.GetRepository(), Digest(t.tag(c.GetRepository(), c.GetTags()[0]).GetDigest()))
@@ -95,7 +95,7 @@ func (t *txn) externalCopy(c *metav1.PutManifest) *metav1.ManifestCopy {
 // recordCopy sets row.Copy. A client that pushes a copied attachment again becomes its author, and an event notifies the
 // scanners.
 func (t *txn) recordCopy(repository string, d Digest, row, old *metav1.Manifest, copied *metav1.ManifestCopy) {
-	if t.system.GetVersion() < versionOfSafeguards {
+	if t.system.GetVersion() < version10 {
 		return
 	}
 	row.Copy = copied

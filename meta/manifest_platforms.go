@@ -83,7 +83,7 @@ func classify(body []byte, isStatement func(mediaType string) bool) nature {
 
 // NatureOf returns the value of PutManifest.nature for a large manifest. It is unspecified until the cluster has version 10.
 func (v *View) NatureOf(body []byte) metav1.ManifestNature {
-	if v.system.GetVersion() < versionOfSafeguards {
+	if v.system.GetVersion() < version10 {
 		return metav1.ManifestNature_MANIFEST_NATURE_UNSPECIFIED
 	}
 	return metav1.ManifestNature(natureOf(body))

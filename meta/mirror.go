@@ -19,11 +19,11 @@ const (
 // mirrorFeature declares the commands, key ranges and events of mirrors.
 var mirrorFeature = feature{
 	commands: []commandSpec{
-		command(versionOfRemotes, mayCreateMirror, withChange(mirrors.create)),
-		command(versionOfSafeguards, mayUpdateMirror, withChange(mirrors.update)),
-		command(versionOfRemotes, adminOfAny, withChange(mirrors.remove)),
-		command(versionOfRemotes, adminOfAny, withChange(mirrors.control)),
-		command(versionOfRemotes, nodesOnly, withChange(mirrors.advance)),
+		command(version8, mayCreateMirror, withChange(mirrors.create)),
+		command(version10, mayUpdateMirror, withChange(mirrors.update)),
+		command(version8, adminOfAny, withChange(mirrors.remove)),
+		command(version8, adminOfAny, withChange(mirrors.control)),
+		command(version8, nodesOnly, withChange(mirrors.advance)),
 	},
 	ranges: []keyRange{
 		{rangeMirror, "mirror", restoreKeep}, // continues from the snapshot once the pause has ended

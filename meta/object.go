@@ -22,7 +22,7 @@ const (
 
 // objectFeature declares the command, key ranges and event of the sources of objects.
 var objectFeature = feature{
-	commands: []commandSpec{command(versionOfSafeguards, mayChangeObjects, (*txn).changeObjects)},
+	commands: []commandSpec{command(version10, mayChangeObjects, (*txn).changeObjects)},
 	ranges: []keyRange{
 		{rangeAccessSource, "access source", restoreNewest},
 		{rangeSettingSource, "setting source", restoreKeep},
@@ -106,13 +106,13 @@ func (v *View) ObjectSources(kind metav1.ObjectKind, prefix string) (map[string]
 }
 
 // SupportsObjects returns KIND_UNSUPPORTED until the cluster version can record sources.
-func (v *View) SupportsObjects() error { return needsVersion(versionOfSafeguards, v.system) }
+func (v *View) SupportsObjects() error { return needsVersion(version10, v.system) }
 
 // changesSettings reports whether ChangeObjects may contain a command.
 func (t *txn) changesSettings(c *metav1.Command) bool {
 	switch c.GetKind().(type) {
 	case *metav1.Command_SetExemption, *metav1.Command_SetDescription:
-		return t.system.GetVersion() >= versionOfRevocations
+		return t.system.GetVersion() >= version11
 	case *metav1.Command_CreateProject, *metav1.Command_UpdateProject, *metav1.Command_DeleteProject,
 		*metav1.Command_SetProjectMember, *metav1.Command_SetProjectRobot, *metav1.Command_SetProjectProtection,
 		*metav1.Command_ApplyPolicy, *metav1.Command_IssueSecret, *metav1.Command_RevokeSecret, *metav1.Command_DisableSubject,
@@ -226,7 +226,7 @@ func (t *txn) checkClaims(claims []*metav1.ObjectClaim) (err error) {
 }
 
 func (t *txn) releases(c *metav1.ObjectClaim) bool {
-	return c.GetRelease() && t.system.GetVersion() >= versionOfRevocations
+	return c.GetRelease() && t.system.GetVersion() >= version11
 }
 
 // recordClaims stores the sources of a step's objects. Those of deleted objects are left to dropStaleSources. An entry of the access

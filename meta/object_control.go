@@ -16,7 +16,7 @@ import (
 const maxOwnerPatterns = 100
 
 // SupportsObjectControl returns KIND_UNSUPPORTED until the cluster version applies ObjectClaim.control.
-func (v *View) SupportsObjectControl() error { return needsVersion(versionOfRevocations, v.system) }
+func (v *View) SupportsObjectControl() error { return needsVersion(version11, v.system) }
 
 // OwnerMayEnable reports whether a subject is disabled, and enabling it does not need an admin of **.
 func (a Access) OwnerMayEnable(subject string) bool {
@@ -27,7 +27,7 @@ func (a Access) OwnerMayEnable(subject string) bool {
 // applyControls applies the controls of a step's claims. It changes the access policy in at most one revision.
 func (t *txn) applyControls(claims []*metav1.ObjectClaim) error {
 	hasControl := slices.ContainsFunc(claims, func(c *metav1.ObjectClaim) bool { return c.GetControl() != nil })
-	if !hasControl || t.system.GetVersion() < versionOfRevocations {
+	if !hasControl || t.system.GetVersion() < version11 {
 		return nil
 	}
 	next := proto.CloneOf(t.rules.Policy())

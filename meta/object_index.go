@@ -91,10 +91,10 @@ func (x objectIndex) exists(kind metav1.ObjectKind, name string) bool {
 	case metav1.ObjectKind_OBJECT_KIND_WEBHOOK:
 		return x.r.has(nameKey(nil, rangeWebhook, name))
 	case metav1.ObjectKind_OBJECT_KIND_EXEMPTION:
-		return x.version >= versionOfRevocations && x.exemptionNames(strings.TrimSuffix(name, own) + policy.Everything)[own]
+		return x.version >= version11 && x.exemptionNames(strings.TrimSuffix(name, own) + policy.Everything)[own]
 	case metav1.ObjectKind_OBJECT_KIND_DESCRIPTION:
 		l := x.r.life(name)
-		return x.version >= versionOfRevocations && (x.r.description(l).GetText() != "" || x.r.readme(l) != "")
+		return x.version >= version11 && (x.r.description(l).GetText() != "" || x.r.readme(l) != "")
 	}
 	return false
 }
@@ -223,7 +223,7 @@ func delegatedKey(kind metav1.ObjectKind, name string) []byte {
 
 // recordDelegated records the entries that the next revision of the access policy adds, unless the actor is an admin of **.
 func (t *change) recordDelegated(next *metav1.Policy) {
-	if t.system.GetVersion() < versionOfSafeguards || t.rights.Allows(policy.Administer, policy.Everything) {
+	if t.system.GetVersion() < version10 || t.rights.Allows(policy.Administer, policy.Everything) {
 		return
 	}
 	before := t.objectIndex()

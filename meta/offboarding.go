@@ -13,8 +13,8 @@ import (
 // offboardingFeature declares the commands, key range and events for the objects and roles of a user who leaves.
 var offboardingFeature = feature{
 	commands: []commandSpec{
-		command(versionOfRevocations, adminOfAny, withChange(accounts.handOver)),
-		command(versionOfRevocations, adminOfAll, withChange(accounts.removeRoles)),
+		command(version11, adminOfAny, withChange(accounts.handOver)),
+		command(version11, adminOfAll, withChange(accounts.removeRoles)),
 	},
 	ranges: []keyRange{{rangeRevokedCreator, "revoked creator", restoreDrop}}, // a restore applies the rows of the newest state
 	actions: actionNames{
@@ -92,7 +92,7 @@ func (a Access) CheckCreator(x Automation) error {
 func (t *txn) offboards(c *metav1.Command) bool {
 	switch c.GetKind().(type) {
 	case *metav1.Command_HandOver, *metav1.Command_RemoveRoles, *metav1.Command_ForgetAccount, *metav1.Command_DeleteUser:
-		return t.system.GetVersion() >= versionOfRevocations
+		return t.system.GetVersion() >= version11
 	}
 	return false
 }
@@ -180,7 +180,7 @@ func (t accounts) handOverAutomation(c *metav1.HandOver, name *metav1.Automation
 // keepAuthor records who chose the target of a mirror or webhook, after an update that replaced the creator but not the target.
 func (t *change) keepAuthor(old, next *metav1.WebhookMaker) {
 	author := cmp.Or(old.GetAuthor(), old.GetSubject())
-	if t.system.GetVersion() >= versionOfScaling && author != next.GetSubject() {
+	if t.system.GetVersion() >= version12 && author != next.GetSubject() {
 		next.Author = author
 	}
 }

@@ -21,7 +21,7 @@ func revokedCreatorPrefix(subject string, period uint64) []byte {
 }
 
 func (t accounts) recordRevokedCreator(subject, repositories, authority string) {
-	if t.tx.system.GetVersion() >= versionOfScaling {
+	if t.tx.system.GetVersion() >= version12 {
 		prefix := revokedCreatorPrefix(subject, uint64(len(t.tx.namePeriods(subject))))
 		t.tx.put(addName(addName(prefix, repositories), authority), t.tx.stamp())
 	}

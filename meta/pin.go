@@ -14,7 +14,7 @@ const rangePin byte = 0x4b // name repository, digest, name pin, name subject ->
 
 // pinFeature declares the commands, key ranges and events of pins.
 var pinFeature = feature{
-	commands: []commandSpec{command(versionOfHistory, maySetPin, (*txn).setPin, ignoresFreeze)},
+	commands: []commandSpec{command(version6, maySetPin, (*txn).setPin, ignoresFreeze)},
 	ranges:   []keyRange{{rangePin, "pin", restoreKeep}},
 	actions: actionNames{
 		metav1.Action_ACTION_PIN:   "pin.set",

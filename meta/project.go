@@ -22,13 +22,13 @@ const (
 // projectFeature declares the commands, key ranges and events of projects, and of their members, robots and protections.
 var projectFeature = feature{
 	commands: []commandSpec{
-		command(versionOfSafeguards, mayCreateProject, (*txn).createProject),
-		command(versionOfSafeguards, nodesOnly, (*txn).createPersonalProject),
-		command(versionOfSafeguards, adminOfWholeProject, (*txn).updateProject),
-		command(versionOfSafeguards, adminOfWholeProject, (*txn).deleteProject),
-		command(versionOfSafeguards, adminOfWholeProject, (*txn).setProjectMember),
-		command(versionOfSafeguards, adminOfWholeProject, (*txn).setProjectRobot),
-		command(versionOfSafeguards, adminOfWholeProject, (*txn).setProjectProtection),
+		command(version10, mayCreateProject, (*txn).createProject),
+		command(version10, nodesOnly, (*txn).createPersonalProject),
+		command(version10, adminOfWholeProject, (*txn).updateProject),
+		command(version10, adminOfWholeProject, (*txn).deleteProject),
+		command(version10, adminOfWholeProject, (*txn).setProjectMember),
+		command(version10, adminOfWholeProject, (*txn).setProjectRobot),
+		command(version10, adminOfWholeProject, (*txn).setProjectProtection),
 	},
 	ranges: []keyRange{ // these are permissions, which a restore must not roll back
 		{rangeProject, "project", restoreNewest},
@@ -105,7 +105,7 @@ func (a Access) ProjectNameTaken(name string) bool {
 
 // MayRecreateProject reports whether a user created and deleted the last project of this name, and nothing uses the name now.
 func (a Access) MayRecreateProject(name, subject string) bool {
-	return a.system.GetVersion() >= versionOfRevocations && subject != "" &&
+	return a.system.GetVersion() >= version11 && subject != "" &&
 		a.r.projectStart(name).GetReusableBy() == subject && !a.projectNameInUse(name)
 }
 
@@ -146,7 +146,7 @@ func (r *rows) projectStart(name string) *metav1.ProjectStart {
 // putProjectStart records that the earlier use of a name has ended.
 func (t *txn) putProjectStart(name string, wall int64, reusableBy string) {
 	row := &metav1.ProjectStart{WallTime: wall - wall%startStep}
-	if t.system.GetVersion() >= versionOfRevocations {
+	if t.system.GetVersion() >= version11 {
 		row.Index, row.ReusableBy = t.index, reusableBy
 	}
 	t.put(nameKey(nil, rangeProjectStart, name), row)
@@ -159,7 +159,7 @@ func (a Access) PersonalProject(subject string) (name string, given bool) {
 }
 
 // Projects returns KIND_UNSUPPORTED until the cluster version supports changes of projects.
-func (a Access) Projects() error { return needsVersion(versionOfSafeguards, a.system) }
+func (a Access) Projects() error { return needsVersion(version10, a.system) }
 
 // ProjectNameError returns the error for a name that is taken. It does not say why, because the project may be private.
 func ProjectNameError(name string) error {

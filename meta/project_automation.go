@@ -61,7 +61,7 @@ type namedKind struct {
 func (t *change) checkRoom(k namedKind, name string) error {
 	project := name[:max(strings.IndexByte(name, '/'), 0)]
 	switch full := project != "" && len(t.namesIn(k.in, project)) >= k.perProject; {
-	case t.system.GetVersion() < versionOfSafeguards:
+	case t.system.GetVersion() < version10:
 		all := 0
 		t.scan(prefixKey(nil, k.in), nil, func(_, _ []byte) bool { all++; return true })
 		if full || all >= k.registry {

@@ -15,7 +15,7 @@ import (
 // delete it.
 
 func mayChangeReserved(system *metav1.System, rights policy.Rights) bool {
-	return system.GetVersion() < versionOfRevocations || rights.Allows(policy.Administer, policy.Everything)
+	return system.GetVersion() < version11 || rights.Allows(policy.Administer, policy.Everything)
 }
 
 // denyReserved returns KIND_DENIED unless the actor may change reserved objects. reason names the object, and says why it is reserved.
@@ -114,7 +114,7 @@ func (r Retention) Locked(rights policy.Rights) map[string]bool {
 // that it overwrites, because a project could otherwise control a rule of that file by using its name first.
 func (r *rows) replacePolicies(system *metav1.System, rights policy.Rights, before retention.Policies, c *metav1.SetRetention,
 ) (retention.Policies, error) {
-	if system.GetVersion() >= versionOfRevocations && c.GetProject() == "" && mayChangeReserved(system, rights) {
+	if system.GetVersion() >= version11 && c.GetProject() == "" && mayChangeReserved(system, rights) {
 		before = withoutOverwritten(before, c.GetPolicy().GetRules())
 	}
 	return before.ReplaceExcept(c.GetProject(), c.GetPolicy(), rights, r.lockedRules(system, rights))
@@ -144,7 +144,7 @@ func rulesByFullName(rules []*metav1.RetentionRule) map[string]*metav1.Retention
 // delegatedRules returns RetentionState.delegated_rules after a change of the registry's policy. That policy also holds the rules that
 // an admin of several projects sets across them. A registry-wide admin takes over such a rule by changing it.
 func (t runs) delegatedRules(s *metav1.RetentionState, before, after *metav1.RetentionPolicy) (names []string) {
-	if t.tx.system.GetVersion() < versionOfRevocations {
+	if t.tx.system.GetVersion() < version11 {
 		return nil
 	}
 	old := rulesByFullName(before.GetRules())

@@ -10,7 +10,7 @@ import (
 
 // promotionFeature declares the commands of promotions.
 var promotionFeature = feature{
-	commands: []commandSpec{command(versionOfExternalAuth, mayCopy, (*txn).promoteContent, changesRepository, checksQuota)},
+	commands: []commandSpec{command(version7, mayCopy, (*txn).promoteContent, changesRepository, checksQuota)},
 }
 
 // promoteContent copies manifests and tags from another repository. It writes the same rows as a push, and the same

@@ -26,13 +26,13 @@ const (
 // proxyFeature declares the commands, key ranges and events of pull-through caches.
 var proxyFeature = feature{
 	commands: []commandSpec{
-		command(versionOfRemotes, maySetProxy, withChange(proxies.set)),
-		command(versionOfRemotes, adminOfRepositories, withChange(proxies.remove)),
-		command(versionOfRemotes, nodesOnly, (*txn).followUpstream, changesRepository, checksQuota),
-		command(versionOfRemotes, nodesOnly, (*txn).evictImage, changesRepository),
-		command(versionOfSafeguards, nodesOnly, (*txn).noteUpstreamTag, changesRepository),
-		command(versionOfSafeguards, nodesOnly, (*txn).admitImage, changesRepository),
-		command(versionOfSafeguards, mayReleaseImage, (*txn).releaseImage, changesRepository, allowedInProxy),
+		command(version8, maySetProxy, withChange(proxies.set)),
+		command(version8, adminOfRepositories, withChange(proxies.remove)),
+		command(version8, nodesOnly, (*txn).followUpstream, changesRepository, checksQuota),
+		command(version8, nodesOnly, (*txn).evictImage, changesRepository),
+		command(version10, nodesOnly, (*txn).noteUpstreamTag, changesRepository),
+		command(version10, nodesOnly, (*txn).admitImage, changesRepository),
+		command(version10, mayReleaseImage, (*txn).releaseImage, changesRepository, allowedInProxy),
 	},
 	ranges: []keyRange{
 		{rangeProxy, "proxy", restoreKeep},
@@ -120,12 +120,12 @@ func (t *change) checkProxyOrPush(c *metav1.Command, repository string) error {
 		if t.fetching() && (!isCached(t.repository(repository)) || t.repository(repository).GetManifests() > 0) {
 			return conflict(metav1.Noun_NOUN_PROXY, "repository %s: was not emptied by cache eviction", clip(repository))
 		}
-		if t.fetching() && t.system.GetVersion() >= versionOfScaling && t.wasCached(t.life(repository)) {
+		if t.fetching() && t.system.GetVersion() >= version12 && t.wasCached(t.life(repository)) {
 			return conflict(metav1.Noun_NOUN_PROXY, "repository %s: has images in the trash", clip(repository))
 		}
 		return nil
 	}
-	if repository == "" || t.system.GetVersion() < versionOfRemotes {
+	if repository == "" || t.system.GetVersion() < version8 {
 		return nil
 	}
 	row := t.repository(repository)
@@ -151,7 +151,7 @@ func (t *change) checkProxyOrPush(c *metav1.Command, repository string) error {
 
 // continuesRestore reports whether a command continues or repeats the restore of a deleted repository.
 func (t *change) continuesRestore(c *metav1.Command, row *metav1.Repository) bool {
-	if t.system.GetVersion() < versionOfRevocations {
+	if t.system.GetVersion() < version11 {
 		return false
 	}
 	return row.GetRestoring() || c.GetRestoreRepository().GetDone()
@@ -161,7 +161,7 @@ func (t *change) continuesRestore(c *metav1.Command, row *metav1.Repository) boo
 // content that has not reached its minimum age, so that the content cannot be read through another repository.
 func (t *change) checkProxyAllows(c *metav1.Command) error {
 	source := cmp.Or(c.GetMountBlob().GetFrom(), c.GetPromoteContent().GetFrom())
-	if source == "" || t.system.GetVersion() < versionOfRemotes {
+	if source == "" || t.system.GetVersion() < version8 {
 		return nil
 	}
 	from, err := t.proxied(source)
@@ -240,7 +240,7 @@ func (t proxies) set(c *metav1.SetProxy) (*metav1.Result, error) {
 	}
 	p := proto.CloneOf(c.GetProxy())
 	if p.GetMinAge() > 0 || p.GetKeepRemovedTags() { // proposers try the command first, so an older node never gets it
-		if err := needsVersion(versionOfSafeguards, t.tx.system); err != nil {
+		if err := needsVersion(version10, t.tx.system); err != nil {
 			return nil, err
 		}
 	}
@@ -386,7 +386,7 @@ func (t *txn) followUpstream(c *metav1.FollowTag) (*metav1.Result, error) {
 	if err := t.setTag(repository, tag, d); err != nil {
 		return nil, err
 	}
-	if c.GetConfirmed() != 0 && t.system.GetVersion() >= versionOfSafeguards {
+	if c.GetConfirmed() != 0 && t.system.GetVersion() >= version10 {
 		row = t.tag(repository, tag)
 		row.Confirmed = c.GetConfirmed()
 		t.put(tagKey(nil, repository, tag), row)

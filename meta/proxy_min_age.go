@@ -42,7 +42,7 @@ type ages struct {
 
 func (t *change) ages(repository string) ages {
 	a := ages{repositoryRows: repositoryRows{&t.rows, repository}, system: t.system, now: t.now(), wall: t.wall}
-	if t.system.GetVersion() >= versionOfSafeguards {
+	if t.system.GetVersion() >= version10 {
 		a.minAge = t.proxyOf(repository).GetMinAge()
 	}
 	return a
@@ -211,7 +211,7 @@ func (t *change) recordEviction(repository string, members []Digest) {
 // next pull would start a wait, which undoing the deletion does not end.
 func (t *txn) keepAdmitted(repository string, d Digest) {
 	byRetention := t.cause.GetEnding() == metav1.Ending_ENDING_RETENTION
-	if byRetention && t.system.GetVersion() >= versionOfScaling && t.ages(repository).minAge > 0 && t.sighting(repository, d) == nil {
+	if byRetention && t.system.GetVersion() >= version12 && t.ages(repository).minAge > 0 && t.sighting(repository, d) == nil {
 		t.updateSighting(repository, d, func(row *metav1.ProxySighting) { row.Admitted = true })
 	}
 }

@@ -108,7 +108,7 @@ func (t *txn) noteUpstreamTag(c *metav1.NoteUpstreamTag) (*metav1.Result, error)
 	if err != nil {
 		return nil, err
 	}
-	if c.GetServed() && t.system.GetVersion() >= versionOfRevocations {
+	if c.GetServed() && t.system.GetVersion() >= version11 {
 		return nil, t.noteServedTag(repository, tag, d)
 	}
 	if len(c.GetMediaType()) > maxName {
@@ -239,10 +239,10 @@ func (p Proxies) DueDigests(from *Proxied, tag string, wall int64) (due []Digest
 }
 
 // DescribesTags reports whether the cluster version supports NoteUpstreamTag.
-func (p Proxies) DescribesTags() bool { return p.v.system.GetVersion() >= versionOfSafeguards }
+func (p Proxies) DescribesTags() bool { return p.v.system.GetVersion() >= version10 }
 
 // RecordsServedTags reports whether the cluster version supports NoteUpstreamTag.served.
-func (p Proxies) RecordsServedTags() bool { return p.v.system.GetVersion() >= versionOfRevocations }
+func (p Proxies) RecordsServedTags() bool { return p.v.system.GetVersion() >= version11 }
 
 // DescribedTags returns the uncached tags for which clients got the digest d, and when the upstream confirmed each.
 func (p Proxies) DescribedTags(repository string, d Digest) (confirmed map[string]int64, err error) {

@@ -23,7 +23,7 @@ type Proxied struct {
 }
 
 // Possible returns KIND_UNSUPPORTED until the cluster version supports proxies.
-func (p Proxies) Possible() error { return needsVersion(versionOfRemotes, p.v.system) }
+func (p Proxies) Possible() error { return needsVersion(version8, p.v.system) }
 
 // All returns all proxies, sorted by prefix.
 func (p Proxies) All() ([]*metav1.Proxy, error) { return p.v.proxiesUnder(""), p.v.err }

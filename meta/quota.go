@@ -18,7 +18,7 @@ const (
 
 // quotaFeature declares the commands, key ranges and events of quotas.
 var quotaFeature = feature{
-	commands: []commandSpec{command(versionOfHistory, adminOfAll, withContents(quotas.setQuota))},
+	commands: []commandSpec{command(version6, adminOfAll, withContents(quotas.setQuota))},
 	ranges: []keyRange{
 		{rangeShare, "share", restoreKeep},
 		{rangeMeter, "meter", restoreKeep},

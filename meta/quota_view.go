@@ -36,10 +36,10 @@ func (r *rows) standing(project string, system *metav1.System, clock int64) Stan
 	s := Standing{
 		Project: project, Quota: r.quota(project), Used: m.GetUsed(), Held: m.GetHeld(), Unnamed: m.GetUnnamed(), Tags: use.GetTags(),
 		Stored:   max(use.GetBytes(), m.GetUsed()+m.GetHeld()),
-		Counting: system.GetVersion() < versionOfHistory || len(system.GetUnmetered()) > 0,
+		Counting: system.GetVersion() < version6 || len(system.GetUnmetered()) > 0,
 		resetIn:  m.GetUnnamedSince() + system.GetSettings().GetGrace() - clock,
 	}
-	if system.GetVersion() >= versionOfSafeguards {
+	if system.GetVersion() >= version10 {
 		s.prune = "'" + project + "/**'"
 	}
 	s.Inherited = s.Quota != nil && !r.has(nameKey(nil, rangeQuota, project))

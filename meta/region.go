@@ -15,8 +15,8 @@ const (
 // regionFeature declares the commands, key ranges and events of the regional stores.
 var regionFeature = feature{
 	commands: []commandSpec{
-		command(versionOfRevocations, adminOfAll, withContents(regions.changeStore)),
-		command(versionOfRevocations, nodesOnly, withContents(regions.noteCopies)),
+		command(version11, adminOfAll, withContents(regions.changeStore)),
+		command(version11, nodesOnly, withContents(regions.noteCopies)),
 	},
 	ranges: []keyRange{
 		{rangeRegionStores, "region stores", restoreDrop},
@@ -178,6 +178,6 @@ func (r *restorer) writeRegionStore() {
 	if r.to.Region != "" {
 		now := &metav1.Stamp{Index: r.index, ClusterTime: r.clock, WallTime: r.to.WallTime}
 		r.put(prefixKey(nil, rangeRegionStores), firstRegionStore(r.to.Region, r.to.Location, now))
-		r.version = max(r.version, versionOfRevocations)
+		r.version = max(r.version, version11)
 	}
 }

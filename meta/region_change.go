@@ -21,7 +21,7 @@ const maxMarkerID = 64
 
 // StoreIdentityVersion is the command version from which the state records the IDs in region markers, and markers in buckets are
 // no longer rewritten.
-const StoreIdentityVersion = versionOfScaling
+const StoreIdentityVersion = version12
 
 // regions implements the commands for the regional stores.
 type regions struct{ tx *contents }

@@ -18,9 +18,9 @@ const (
 // remoteFeature declares the commands, key ranges and events of remote registries.
 var remoteFeature = feature{
 	commands: []commandSpec{
-		command(versionOfRemotes, mayPutRemote, withChange(remotes.put)),
-		command(versionOfRemotes, mayRemoveRemote, withChange(remotes.remove)),
-		command(versionOfRemotes, nodesOnly, withChange(remotes.reseal)),
+		command(version8, mayPutRemote, withChange(remotes.put)),
+		command(version8, mayRemoveRemote, withChange(remotes.remove)),
+		command(version8, nodesOnly, withChange(remotes.reseal)),
 	},
 	ranges: []keyRange{
 		{rangeRemote, "remote", restoreKeep},
@@ -236,7 +236,7 @@ func (t remotes) reseal(c *metav1.ResealRemote) (*metav1.Result, error) {
 	if row := t.tx.remote(c.GetName()); row != nil && row.GetChanged().GetIndex() == c.GetRevision() {
 		row.Sealed = c.GetSealed()
 		key := c.GetSealedClientKey()
-		if len(key) > 0 && row.GetClientCertificate() != nil && t.tx.system.GetVersion() >= versionOfSafeguards {
+		if len(key) > 0 && row.GetClientCertificate() != nil && t.tx.system.GetVersion() >= version10 {
 			row.ClientCertificate.SealedKey = key
 		}
 		t.tx.put(nameKey(nil, rangeRemote, row.GetName()), row)

@@ -19,7 +19,7 @@ func (v *View) CheckRemoteVersion(row *metav1.Remote) error {
 // the cluster, so only an admin of ** decides where their tokens are sent. Other owners of such a remote may change its
 // rate limits.
 func (t remotes) mayUseNodeCredentials(old, row *metav1.Remote) error {
-	if t.tx.system.GetVersion() < versionOfSafeguards || t.tx.rights.Allows(policy.Administer, policy.Everything) {
+	if t.tx.system.GetVersion() < version10 || t.tx.rights.Allows(policy.Administer, policy.Everything) {
 		return nil
 	}
 	switch {
@@ -53,7 +53,7 @@ func restrictedFields(row *metav1.Remote) *metav1.Remote {
 // eventSubject describes a stored remote for the audit log, including the credentials that are not the remote's own.
 func (t remotes) eventSubject(row *metav1.Remote) string {
 	subject := row.GetName() + " " + clip(row.GetUrl())
-	if e := row.GetEcr(); e != nil && t.tx.system.GetVersion() >= versionOfSafeguards {
+	if e := row.GetEcr(); e != nil && t.tx.system.GetVersion() >= version10 {
 		subject += " ecr"
 		if e.GetRole() != "" {
 			subject += " " + clip(e.GetRole())
@@ -119,7 +119,7 @@ func issuersOf(row *metav1.Remote, sealed []byte, recorded []*metav1.Stamp) []*m
 
 // recordIssuers updates the issuers of row, which replaces old. old is nil for a new remote.
 func (t remotes) recordIssuers(old, row *metav1.Remote) {
-	if t.tx.system.GetVersion() < versionOfScaling {
+	if t.tx.system.GetVersion() < version12 {
 		return
 	}
 	update := func(before, after []byte, issuers []*metav1.Stamp) []*metav1.Stamp {

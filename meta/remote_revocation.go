@@ -61,7 +61,7 @@ func revokeRemoteSecrets(row *metav1.Remote, matches func(remoteSecretField, *me
 // recordRevokedLogins records that a subject's secrets in remotes are revoked, because a remote may be changed or deleted before a
 // restore. scope is the name of a remote, or a result of RemoteOwners.
 func (t *change) recordRevokedLogins(scope, subject string) {
-	if t.system.GetVersion() >= versionOfScaling {
+	if t.system.GetVersion() >= version12 {
 		key := addName(nameKey(nil, rangeRevokedLogin, scope), subject)
 		t.put(binary.BigEndian.AppendUint64(key, uint64(len(t.namePeriods(subject)))), &metav1.Stamp{Index: t.index, Actor: subject})
 	}

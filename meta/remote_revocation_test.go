@@ -10,7 +10,7 @@ func TestInferredIssuerOfARemoteIsListedButNotRevoked(t *testing.T) {
 	old := &metav1.Remote{User: "u", Sealed: []byte("x"), Changed: &metav1.Stamp{Actor: "user:ann", Index: 1, WallTime: 1}}
 	edited := &metav1.Remote{User: "u", Sealed: []byte("x")}
 	tx := &change{}
-	tx.system = &metav1.System{Version: versionOfScaling}
+	tx.system = &metav1.System{Version: version12}
 	remotes{tx}.recordIssuers(old, edited)
 	if issuers := RemoteIssuers(edited); len(issuers) != 1 || issuers[0].GetActor() != "user:ann" {
 		t.Errorf("got the issuers %v, want ann", issuers)

@@ -23,10 +23,10 @@ const (
 // renameFeature declares the commands, key ranges and events of renames and aliases.
 var renameFeature = feature{
 	commands: []commandSpec{
-		command(versionOfRevocations, mayRename, (*txn).startRename, ignoresFreeze),
-		command(versionOfRevocations, nodesOnly, (*txn).continueRename, ignoresFreeze, checksQuota),
-		command(versionOfRevocations, mayCancelRename, (*txn).cancelRename),
-		command(versionOfRevocations, mayRemoveAlias, (*txn).removeAlias),
+		command(version11, mayRename, (*txn).startRename, ignoresFreeze),
+		command(version11, nodesOnly, (*txn).continueRename, ignoresFreeze, checksQuota),
+		command(version11, mayCancelRename, (*txn).cancelRename),
+		command(version11, mayRemoveAlias, (*txn).removeAlias),
 	},
 	ranges: []keyRange{
 		{rangeRename, "rename", restoreKeep}, // continues in a paused cluster too: it blocks pushes, and deletes only duplicates
@@ -133,7 +133,7 @@ func (t *txn) startRename(c *metav1.StartRename) (*metav1.Result, error) {
 }
 
 // tracksRenames reports whether the cluster version ties aliases, revocations and inherited protections to the repository.
-func (t *change) tracksRenames() bool { return t.system.GetVersion() >= versionOfScaling }
+func (t *change) tracksRenames() bool { return t.system.GetVersion() >= version12 }
 
 func (t *txn) continueRename(c *metav1.ContinueRename) (*metav1.Result, error) {
 	limit, err := checkLimit(c.GetLimit())

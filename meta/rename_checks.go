@@ -53,7 +53,7 @@ func (r renamer) checkRulesKept() error {
 		return nil
 	}
 	for _, rule := range r.tx.rulesOnlyOf(r.from, r.to, r.from) {
-		if r.tx.system.GetVersion() >= versionOfScaling {
+		if r.tx.system.GetVersion() >= version12 {
 			rule.owners = slices.Concat(rule.owners, rule.addedOwners)
 		}
 		if rule.Kind == revocationKind {

@@ -120,7 +120,7 @@ func TestLaterRulesOfTheFormerProjectDoNotLockARenamedRepository(t *testing.T) {
 
 func TestUpgradeCompletesEarlierRenames(t *testing.T) {
 	for want, findings := range map[string]int{"b/new": 1, "a/old": 2} {
-		s := smallRepository(t, versionOfRevocations)
+		s := smallRepository(t, version11)
 		s.accept("protect name=releases repos=a/** tags=v* move=nobody\n%s", revocationLine("", "a/old", false))
 		s.renameTo("b/new")
 		s.wantRevoked("b/new", false)
@@ -205,11 +205,11 @@ func TestARestoreLeavesTheConversionOfRenamesToTheUpgrade(t *testing.T) {
 	}
 	for _, m := range []proto.Message{&metav1.Policy{}, &metav1.VerdictPolicy{}} {
 		fill(m.ProtoReflect())
-		if got := optionsVersion(m); got == 0 || got >= versionOfScaling {
+		if got := optionsVersion(m); got == 0 || got >= version12 {
 			t.Errorf("a complete %T needs version %d", m, got)
 		}
 	}
-	s := smallRepository(t, versionOfRevocations)
+	s := smallRepository(t, version11)
 	s.accept("protect name=releases repos=a/** tags=v* move=nobody")
 	s.renameTo("b/new")
 	earlier := s.backup()
@@ -291,7 +291,7 @@ func TestRenamesAddNoWorkToUnrelatedChanges(t *testing.T) {
 
 func TestUpgradeFindsTheRevocationsOfRenamesWithoutAnAlias(t *testing.T) {
 	for want, wait := range map[string]int64{" in c/new": 0, " in a/old": renameKept + hour} {
-		s := smallRepository(t, versionOfRevocations)
+		s := smallRepository(t, version11)
 		s.accept("%s", revocationLine("", "a/old", false))
 		s.renameTo("b/new")
 		s.accept(`start_rename {from: "b/new" repository: "c/new"}
@@ -310,7 +310,7 @@ func TestUpgradeFindsTheRevocationsOfRenamesWithoutAnAlias(t *testing.T) {
 
 func TestACacheCannotCoverAnAlias(t *testing.T) {
 	const create = `set_proxy {proxy {repositories: %q remote: "hub" allow: "**"}}`
-	for version, want := range map[int]string{versionOfRevocations: "ok", NewestVersion: "conflict proxy: a/** includes a/old"} {
+	for version, want := range map[int]string{version11: "ok", NewestVersion: "conflict proxy: a/** includes a/old"} {
 		s := smallRepository(t, version)
 		s.renameTo("b/new")
 		s.accept("remote name=hub\n"+create, "a/old/**")
@@ -326,7 +326,7 @@ func TestACacheCannotCoverAnAlias(t *testing.T) {
 }
 
 func TestUpgradeDeletesAnAliasThatACacheCovers(t *testing.T) {
-	s := smallRepository(t, versionOfRevocations)
+	s := smallRepository(t, version11)
 	s.renameTo("b/new")
 	s.accept(`remote name=hub
 		set_proxy {proxy {repositories: "a/**" remote: "hub" allow: "**"}}`)

@@ -60,7 +60,7 @@ func (g Guard) checkTombstone(name, tag string, next *metav1.Tombstone) error {
 
 // checkMoveUnder checks moving a tag against the protections of the repository's current name, or those inherited from a former one.
 func (g Guard) checkMoveUnder(name, tag string) error {
-	if name == g.repository || g.access.system.GetVersion() < versionOfScaling {
+	if name == g.repository || g.access.system.GetVersion() < version12 {
 		return g.rights.Unprotected(name, tag, policy.Move)
 	}
 	return g.rights.UnprotectedBy(g.access.r.inheritedProtections(g.repository, name, tag), name, tag, policy.Move)

@@ -93,7 +93,7 @@ func (t *change) rulesOnlyOf(name, other, content string) (all []CoveringRule) {
 func (v *View) CompareRules(from, to string) (lost, gained []CoveringRule, err error) {
 	t, _, _ := v.try(nil) // the error is kept in t.err
 	lost = slices.DeleteFunc(t.rulesOnlyOf(from, to, from), func(r CoveringRule) bool {
-		return r.Kind == revocationKind && v.system.GetVersion() >= versionOfScaling // it follows the repository
+		return r.Kind == revocationKind && v.system.GetVersion() >= version12 // it follows the repository
 	})
 	gained = t.rulesOnlyOf(to, from, from)
 	return lost, gained, t.err

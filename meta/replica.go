@@ -17,10 +17,10 @@ const (
 // live, and a deletion whenever it stops being live, so the replica job cannot miss either.
 var replicaFeature = feature{
 	commands: []commandSpec{
-		command(versionOfSafeguards, adminOfAll, withChange(replicas.setReplica)),
-		command(versionOfSafeguards, adminOfAll, withChange(replicas.noteReplica)),
-		command(versionOfSafeguards, adminOfAll, withChange(replicas.approveDeletions), idempotent),
-		command(versionOfSafeguards, adminOfAll, withChange(replicas.swapStores)),
+		command(version10, adminOfAll, withChange(replicas.setReplica)),
+		command(version10, adminOfAll, withChange(replicas.noteReplica)),
+		command(version10, adminOfAll, withChange(replicas.approveDeletions), idempotent),
+		command(version10, adminOfAll, withChange(replicas.swapStores)),
 	},
 	ranges: []keyRange{
 		{rangeReplica, "replica", restoreKeep},
@@ -31,7 +31,7 @@ var replicaFeature = feature{
 }
 
 // ReplicaVersion is the first cluster version that supports a replica.
-const ReplicaVersion = versionOfSafeguards
+const ReplicaVersion = version10
 
 // ImportedKeyPrefix starts the replica's keys of layers that were imported in place.
 const ImportedKeyPrefix = "imported/"
@@ -62,7 +62,7 @@ func (r *rows) replica() *metav1.Replica {
 
 // hasReplica reports whether Apply must maintain the replica's queues.
 func (t *change) hasReplica() bool {
-	return t.system.GetVersion() >= versionOfSafeguards && t.has(prefixKey(nil, rangeReplica))
+	return t.system.GetVersion() >= version10 && t.has(prefixKey(nil, rangeReplica))
 }
 
 func replicaCopyKey(c *metav1.ReplicaCopy) []byte {

@@ -15,7 +15,7 @@ const (
 // repositoryFeature declares the commands and key ranges of repositories.
 var repositoryFeature = feature{
 	commands: []commandSpec{
-		command(versionOfStart, adminOfRepository, (*txn).deleteRepository, changesRepository, endsWithRepository),
+		command(version1, adminOfRepository, (*txn).deleteRepository, changesRepository, endsWithRepository),
 	},
 	ranges: []keyRange{
 		{rangeUsage, "usage", restoreKeep},
@@ -146,7 +146,7 @@ func (t *txn) deleteRepository(c *metav1.DeleteRepository) (*metav1.Result, erro
 			t.endAliases(t.life(name))
 		}
 	}
-	if key := nameKey(nil, rangeRepository, name); c.GetPatience() > 0 && t.system.GetVersion() >= versionOfConsole {
+	if key := nameKey(nil, rangeRepository, name); c.GetPatience() > 0 && t.system.GetVersion() >= version9 {
 		t.buf.del(dueKey(row.GetAbandoned(), key))
 		row.Abandoned = t.now() + c.GetPatience()
 		t.putEmpty(dueKey(row.GetAbandoned(), key))
@@ -226,7 +226,7 @@ func (t *txn) dropManifests(repository string, limit int) (done int) {
 			break
 		}
 		t.dropManifest(repository, d, row, false)
-		if t.system.GetVersion() >= versionOfExternalAuth {
+		if t.system.GetVersion() >= version7 {
 			t.event(&metav1.Event{Action: metav1.Action_ACTION_DELETE_MANIFEST, Repository: repository, Before: d.Bytes()})
 		}
 		done += manifestCost(row)

@@ -20,7 +20,7 @@ const (
 
 // descriptionFeature declares the command, key ranges and event of descriptions and READMEs.
 var descriptionFeature = feature{
-	commands: []commandSpec{command(versionOfSafeguards, mayDescribe, (*txn).setDescription, changesRepository, allowedInProxy)},
+	commands: []commandSpec{command(version10, mayDescribe, (*txn).setDescription, changesRepository, allowedInProxy)},
 	ranges: []keyRange{
 		{rangeDescription, "description", restoreKeep},
 		{rangeReadme, "readme", restoreKeep},

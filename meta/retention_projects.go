@@ -207,7 +207,7 @@ func (t runs) reviseState(s *metav1.RetentionState, revision uint64, schedule st
 
 // projectOfRun returns the project that stores a run over a pattern, or "" for the registry.
 func (t runs) projectOfRun(pattern string) string {
-	if t.tx.system.GetVersion() < versionOfSafeguards {
+	if t.tx.system.GetVersion() < version10 {
 		return ""
 	}
 	return policy.CommonProject(pattern)

@@ -72,7 +72,7 @@ func (s *throttledScan) replacedImages() []*replacedImage {
 
 // evaluateReplaced returns a verdict for each replaced image that had a tag which a rule with delete_replaced matches.
 func (r Retention) evaluateReplaced(s *throttledScan, rules []*metav1.RetentionRule) (out []*Verdict) {
-	if !slices.ContainsFunc(rules, deletesReplaced) || r.v.system.GetVersion() < versionOfSafeguards ||
+	if !slices.ContainsFunc(rules, deletesReplaced) || r.v.system.GetVersion() < version10 ||
 		isCached(r.v.repository(s.repository)) { // a cache evicts by use
 		return nil
 	}
@@ -135,7 +135,7 @@ func (r Retention) replacedVerdict(repository string, image *replacedImage, rule
 // expireReplaced deletes a replaced image with its platforms and attachments, if nothing has changed since it was evaluated.
 // It returns false if the image stays, or if v is a tag.
 func (t runs) expireReplaced(c *metav1.ExpireTags, v *metav1.TagValue, once bool) bool {
-	if t.tx.system.GetVersion() < versionOfSafeguards || !NamesReplacedImage(v.GetTag()) {
+	if t.tx.system.GetVersion() < version10 || !NamesReplacedImage(v.GetTag()) {
 		return false
 	}
 	repository, d := c.GetRepository(), Digest(v.GetDigest())

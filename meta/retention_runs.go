@@ -27,10 +27,10 @@ const (
 // retentionFeature declares the commands, key ranges and events of tag retention.
 var retentionFeature = feature{
 	commands: []commandSpec{
-		command(versionOfHistory, adminOfAny, withTxn(runs.setRetention)),
-		command(versionOfHistory, adminOfRepositories, withTxn(runs.beginRun)),
-		command(versionOfHistory, adminOfRepository, withTxn(runs.expireTags), ignoresFreeze),
-		command(versionOfHistory, adminOfAny, withTxn(runs.endRun)),
+		command(version6, adminOfAny, withTxn(runs.setRetention)),
+		command(version6, adminOfRepositories, withTxn(runs.beginRun)),
+		command(version6, adminOfRepository, withTxn(runs.expireTags), ignoresFreeze),
+		command(version6, adminOfAny, withTxn(runs.endRun)),
 	},
 	ranges: []keyRange{
 		{rangeRetention, "retention", restoreKeep},
@@ -111,7 +111,7 @@ func checkRulesRevision(current, seen uint64) error {
 
 // setRetention stores a new revision of the retention policy. The result's count is 1, or 0 if nothing changed.
 func (t runs) setRetention(c *metav1.SetRetention) (*metav1.Result, error) {
-	if t.tx.system.GetVersion() >= versionOfSafeguards {
+	if t.tx.system.GetVersion() >= version10 {
 		return t.setPolicies(c)
 	}
 	s, current := t.tx.retentionState(), t.tx.retentionPolicy()
@@ -158,7 +158,7 @@ func (t runs) beginRun(c *metav1.BeginRun) (*metav1.Result, error) {
 			t.approveProjects()
 		}
 	}
-	once := c.GetOnce() && t.tx.system.GetVersion() >= versionOfSafeguards
+	once := c.GetOnce() && t.tx.system.GetVersion() >= version10
 	run := &metav1.Run{Begun: t.tx.stamp(), Scheduled: c.GetScheduled(), Repositories: scope, Once: once}
 	if project != "" {
 		t.beginProjectRun(project, run)

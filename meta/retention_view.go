@@ -88,7 +88,7 @@ func (r Retention) CheckProject(project string, rights policy.Rights) error {
 	if project == "" {
 		return nil
 	}
-	return cmp.Or(checkRetentionProject(rights, policy.Review, project), needsVersion(versionOfSafeguards, r.v.system))
+	return cmp.Or(checkRetentionProject(rights, policy.Review, project), needsVersion(version10, r.v.system))
 }
 
 // ProjectPolicy returns a project's own policy. The caller must not modify it.
@@ -131,7 +131,7 @@ func (r Retention) With(given *metav1.RetentionPolicy, rights policy.Rights) (Re
 
 // WithProject is like With, but for the policy of a project, unless project is empty.
 func (r Retention) WithProject(project string, given *metav1.RetentionPolicy, rights policy.Rights) (_ Retention, err error) {
-	if r.v.system.GetVersion() < versionOfSafeguards {
+	if r.v.system.GetVersion() < version10 {
 		r.Policy, err = retention.Replace(r.Policy, given, rights)
 		return r, cmp.Or(r.CheckProject(project, rights), fromPolicyError(rights, err))
 	}

@@ -15,7 +15,7 @@ const rangeAdvisory byte = 0xcc // name scanner, name id -> Advisory
 
 // advisoryFeature declares the command and the key range of vulnerabilities' scores and descriptions.
 var advisoryFeature = feature{
-	commands: []commandSpec{command(versionOfRevocations, nodesOnly, withChange(reports.putAdvisories))},
+	commands: []commandSpec{command(version11, nodesOnly, withChange(reports.putAdvisories))},
 	ranges:   []keyRange{{rangeAdvisory, "advisory", restoreKeep}},
 }
 
@@ -53,7 +53,7 @@ func (v *View) Advisory(scanner, id string) (*metav1.Advisory, error) {
 // PlanAdvisories returns the commands that store the new and changed advisories among the first MaxFindings. Texts are sanitized
 // and truncated. It returns none if the cluster's version does not support them.
 func (v *View) PlanAdvisories(scanner string, found []*metav1.Advisory) (steps []*metav1.PutAdvisories, err error) {
-	if v.system.GetVersion() < versionOfRevocations {
+	if v.system.GetVersion() < version11 {
 		return nil, v.err
 	}
 	var changed []*metav1.Advisory

@@ -30,7 +30,7 @@ func (r *rows) attachments(repository string, d Digest, scanner string) *metav1.
 }
 
 // IsolatesAttachments reports whether the cluster's version stores attachments for each repository.
-func (v *View) IsolatesAttachments() bool { return v.system.GetVersion() >= versionOfSafeguards }
+func (v *View) IsolatesAttachments() bool { return v.system.GetVersion() >= version10 }
 
 // Attachments returns a repository's SBOMs and VEX statements for a scan report, or nil if it has none.
 func (v *View) Attachments(repository string, d Digest, scanner string) (*metav1.AttachmentReport, error) {
@@ -56,7 +56,7 @@ func WithStatement(a *metav1.AttachmentReport, f *metav1.Finding) *metav1.Findin
 
 // suppressed reports whether a trusted VEX statement in the repository applies to a vulnerability.
 func (ev *evaluator) suppressed(platform Digest, scanner string, f *metav1.Finding) bool {
-	if ev.system.GetVersion() < versionOfSafeguards {
+	if ev.system.GetVersion() < version10 {
 		return false
 	}
 	key := string(platform) + scanner
@@ -157,7 +157,7 @@ func (t reports) announce(repository string, d Digest, scanner string, found []*
 		return
 	}
 	var attachments *metav1.AttachmentReport
-	if t.tx.system.GetVersion() >= versionOfSafeguards {
+	if t.tx.system.GetVersion() >= version10 {
 		attachments = t.tx.attachments(repository, d, scanner)
 	}
 	added := &metav1.NewFindings{Scanner: scanner}
@@ -180,7 +180,7 @@ func (t reports) announce(repository string, d Digest, scanner string, found []*
 // promoteAttachments lets the policy of a promotion's target see the VEX statements that come with the image. It keeps
 // the target's row if that has a VEX document which the source lacks, because the document may withdraw a statement.
 func (t reports) promoteAttachments(from, to string, d Digest) {
-	if t.tx.system.GetVersion() < versionOfSafeguards || from == to {
+	if t.tx.system.GetVersion() < version10 || from == to {
 		return
 	}
 	for _, s := range t.tx.scanners() {
@@ -202,7 +202,7 @@ func (t reports) promoteAttachments(from, to string, d Digest) {
 
 // deleteAttachments deletes the rows of a manifest that leaves a repository.
 func (t reports) deleteAttachments(repository string, d Digest) {
-	if t.tx.system.GetVersion() < versionOfSafeguards {
+	if t.tx.system.GetVersion() < version10 {
 		return
 	}
 	var keys [][]byte

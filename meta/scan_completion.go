@@ -14,7 +14,7 @@ const ScanCompleteAction = "scan.complete"
 // announceCompletion writes the event for a scan that has ended. previous is the time of the scanner's earlier result, or nil.
 // Only repositories with a subscribed webhook get the event, so that a scan of all images does not displace the event log.
 func (t reports) announceCompletion(repositories []string, d Digest, previous *metav1.Stamp) {
-	if t.tx.system.GetVersion() < versionOfRevocations {
+	if t.tx.system.GetVersion() < version11 {
 		return
 	}
 	due := slices.DeleteFunc(slices.Clone(repositories), func(repository string) bool {

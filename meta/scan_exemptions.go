@@ -131,7 +131,7 @@ func (v *View) IgnoredBy(e *metav1.Exemption) (gates []string) {
 
 // checkExemptionAllowed denies a project admin's exemption if a registry-wide rule forbids it and no other rule could use it.
 func (t *change) checkExemptionAllowed(pattern string) (err error) {
-	if t.system.GetVersion() < versionOfSafeguards || t.rights.Allows(policy.Administer, policy.Everything) {
+	if t.system.GetVersion() < version10 || t.rights.Allows(policy.Administer, policy.Everything) {
 		return nil
 	}
 	for _, g := range t.policyOf(pattern).GetGates() {
@@ -221,7 +221,7 @@ func (t *change) setExemption(c *metav1.SetExemption) (*metav1.Result, error) {
 			"exemption: the project has the maximum of %d: delete some, or use a pattern", len(all))
 	default:
 		e.Set = t.stamp()
-		if t.system.GetVersion() >= versionOfSafeguards {
+		if t.system.GetVersion() >= version10 {
 			e.ByRegistryAdmin = t.rights.Allows(policy.Administer, policy.Everything)
 		}
 		i, _ := slices.BinarySearchFunc(all, e.GetId(), byVulnerability)

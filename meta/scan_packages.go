@@ -14,7 +14,7 @@ const rangePackageList byte = 0xcd // digest blob, digest manifest, name scanner
 
 // packageListFeature declares the command and the key range of scanners' package lists.
 var packageListFeature = feature{
-	commands: []commandSpec{command(versionOfRevocations, nodesOnly, withContents(uploads.putPackageList))},
+	commands: []commandSpec{command(version11, nodesOnly, withContents(uploads.putPackageList))},
 	ranges:   []keyRange{{rangePackageList, "package list", restoreKeep}},
 }
 
@@ -23,7 +23,7 @@ func packageListKey(image Digest, report *metav1.Report) []byte {
 }
 
 // StoresPackageLists reports whether the cluster's version supports PutPackageList.
-func (v *View) StoresPackageLists() bool { return v.system.GetVersion() >= versionOfRevocations }
+func (v *View) StoresPackageLists() bool { return v.system.GetVersion() >= version11 }
 
 // putPackageList makes a blob the package list of a report. If the report has been deleted, the blob is left to garbage collection.
 func (t uploads) putPackageList(c *metav1.PutPackageList) (*metav1.Result, error) {

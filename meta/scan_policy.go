@@ -64,7 +64,7 @@ func (ev *evaluator) checkVulnerabilities(rule *metav1.Gate, d Digest) Ruling {
 func (sc *scanCheck) checkReports() map[Digest][]scanResult {
 	results, readReport := map[Digest][]scanResult{}, sc.report
 	switch {
-	case sc.system.GetVersion() >= versionOfScaling:
+	case sc.system.GetVersion() >= version12:
 		readReport = sc.effectiveReport
 	case sc.strict():
 		readReport = sc.reportWithEncryption

@@ -113,7 +113,7 @@ func TestTagMovesKeepTheirResultsBeforeVersion10(t *testing.T) {
 	v := c.view()
 	before, err := v.Suppose()
 	c.must(err)
-	before.system = &metav1.System{Version: versionOfConsole}
+	before.system = &metav1.System{Version: version9}
 	for _, d := range []Digest{failed, omitted} {
 		c.expect(v.MayMove(app, "prod", d, c.wall), "denied")
 		c.must(before.MayMove(app, "prod", d, c.wall))

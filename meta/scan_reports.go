@@ -24,9 +24,9 @@ const (
 // reportFeature declares the commands, key ranges and events of vulnerability reports.
 var reportFeature = feature{
 	commands: []commandSpec{
-		command(versionOfRemotes, nodesOnly, withChange(reports.setScanners)),
-		command(versionOfRemotes, nodesOnly, withChange(reports.putReport), ignoresFreeze),
-		command(versionOfRemotes, maySetExemption, (*txn).setExemption),
+		command(version8, nodesOnly, withChange(reports.setScanners)),
+		command(version8, nodesOnly, withChange(reports.putReport), ignoresFreeze),
+		command(version8, maySetExemption, (*txn).setExemption),
 	},
 	ranges: []keyRange{
 		{rangeScanners, "scanners", restoreKeep},
@@ -192,7 +192,7 @@ func (t reports) putReport(c *metav1.PutReport) (*metav1.Result, error) {
 	if err := checkReport(c); err != nil || t.tx.manifest(c.GetRepository(), d) == nil {
 		return countResult(0, false), err
 	}
-	isolated := t.tx.system.GetVersion() >= versionOfSafeguards
+	isolated := t.tx.system.GetVersion() >= version10
 	if isolated && c.GetAttachments() != nil {
 		return t.putAttachments(c)
 	}
@@ -267,7 +267,7 @@ func (t reports) repositoriesWith(first string, d Digest) []string {
 // finishScan returns the report after a scan has ended. A failed scan keeps the results of the previous one.
 func (t reports) finishScan(row, scanned *metav1.Report) *metav1.Report {
 	if scanned.GetOutcome() == metav1.ScanOutcome_SCAN_OUTCOME_FAILED {
-		if isUnscannable(row) && t.tx.system.GetVersion() >= versionOfSafeguards {
+		if isUnscannable(row) && t.tx.system.GetVersion() >= version10 {
 			row.Scanned = nil // otherwise the image would count as scanned
 		}
 		row.Outcome, row.Trouble, row.Tried, row.Failures = scanned.GetOutcome(), scanned.GetTrouble(), t.tx.stamp(), row.GetFailures()+1
@@ -329,7 +329,7 @@ func countFinding(row *metav1.Report, f *metav1.Finding, n int32) {
 
 // scheduleCleanupOf schedules the deletion of the reports of a manifest that no repository has any more.
 func (t reports) scheduleCleanupOf(d Digest) {
-	if key := digestKey(nil, rangeReport, d); t.tx.system.GetVersion() >= versionOfRemotes && t.tx.hasPrefix(key) {
+	if key := digestKey(nil, rangeReport, d); t.tx.system.GetVersion() >= version8 && t.tx.hasPrefix(key) {
 		t.tx.scheduleCleanup(key)
 	}
 }

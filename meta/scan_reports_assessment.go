@@ -55,7 +55,7 @@ func (v *View) IsPartlyScanned(repository string, d Digest) (partly bool) {
 			return false
 		}
 	}
-	return partly && v.system.GetVersion() >= versionOfScaling
+	return partly && v.system.GetVersion() >= version12
 }
 
 // CoveredComponents returns the components that a scan has covered, such as "debian 12.5".

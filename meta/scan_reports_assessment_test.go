@@ -42,7 +42,7 @@ func TestTheNameOfARepositoryDoesNotChangeAnAssessment(t *testing.T) {
 }
 
 func TestUnassessedImagesAreListedBeforeFinalizationAndDeniedAfterIt(t *testing.T) {
-	c := newAdmissionFixtureOfVersion(t, versionOfRevocations)
+	c := newAdmissionFixtureOfVersion(t, version11)
 	expectFinding := func(want string) {
 		t.Helper()
 		findings, err := c.view().CheckUpgrade(c.wall)

@@ -15,8 +15,8 @@ const rangeScanRequest byte = 0xe6 // name project or **, name pattern, digest o
 // scanRequestFeature declares the commands, key range and event of scans on demand.
 var scanRequestFeature = feature{
 	commands: []commandSpec{
-		command(versionOfSafeguards, mayRequestScan, withChange(reports.requestScan)),
-		command(versionOfSafeguards, nodesOnly, withChange(reports.finishScanRequest)),
+		command(version10, mayRequestScan, withChange(reports.requestScan)),
+		command(version10, nodesOnly, withChange(reports.finishScanRequest)),
 	},
 	ranges:  []keyRange{{rangeScanRequest, "scan request", restoreDrop}},
 	actions: actionNames{metav1.Action_ACTION_REQUEST_SCAN: "scan.request"},

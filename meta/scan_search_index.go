@@ -103,7 +103,7 @@ func (r *rows) searchIndexed() bool {
 }
 
 func (r *rows) needsSearchBackfill(system *metav1.System) bool {
-	return system.GetVersion() >= versionOfSafeguards && !r.searchIndexed() && r.hasPrefix(prefixKey(nil, rangeReport))
+	return system.GetVersion() >= version10 && !r.searchIndexed() && r.hasPrefix(prefixKey(nil, rangeReport))
 }
 
 // backfillSearchTerms indexes the next batch of reports, and returns the work done.

@@ -151,7 +151,7 @@ func newAdmissionFixtureOfVersion(t *testing.T, version uint32) *admissionFixtur
 }
 
 func TestSearchFindsReportsFromBeforeTheUpgrade(t *testing.T) {
-	c := newAdmissionFixtureOfVersion(t, versionOfConsole)
+	c := newAdmissionFixtureOfVersion(t, version9)
 	var want []string
 	for i := range 5 {
 		d := c.scan(c.image(fmt.Sprint(i)), append(vulnerabilities(cleanupStep*findingsPerWork/8), inPackage("CVE-old", "curl", "low"))...)
@@ -172,7 +172,7 @@ func TestSearchFindsReportsFromBeforeTheUpgrade(t *testing.T) {
 		t.Error("version 9 wrote search terms")
 	}
 	c.expect(c.text(`request_scan {request {repositories: "a/**"}}`), "unsupported", "finalize the upgrade")
-	c.must(c.text(`raise_version {version: %d}`, versionOfSafeguards))
+	c.must(c.text(`raise_version {version: %d}`, version10))
 	check(false)
 	c.must(c.text(`tidy {}`))
 	check(false)

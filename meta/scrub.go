@@ -15,8 +15,8 @@ const (
 // scrubFeature declares the commands and key ranges of the scrub, which verifies the content of all layers.
 var scrubFeature = feature{
 	commands: []commandSpec{
-		command(versionOfSafeguards, adminOfAll, withContents(scrubs.requestScrub)),
-		command(versionOfSafeguards, adminOfAll, withContents(scrubs.noteScrub)),
+		command(version10, adminOfAll, withContents(scrubs.requestScrub)),
+		command(version10, adminOfAll, withContents(scrubs.noteScrub)),
 	},
 	ranges: []keyRange{
 		{rangeScrub, "scrub", restoreKeep},
@@ -26,7 +26,7 @@ var scrubFeature = feature{
 
 const (
 	// ScrubVersion is the first cluster version that supports the scrub.
-	ScrubVersion = versionOfSafeguards
+	ScrubVersion = version10
 	// ScrubSlices is the number of slices of a pass. Digests are evenly distributed, so the slices have about the same number
 	// of layers. Digests of other algorithms than SHA-256 belong to the last slice.
 	ScrubSlices = 64
@@ -170,7 +170,7 @@ func (v *View) Unreadable(d Digest) bool { return v.isUnreadable(d) }
 // RecordsUnreadable reports whether the cluster's version accepts ScrubFinding.Unreadable.
 func (v *View) RecordsUnreadable() bool {
 	system, err := v.System()
-	return err == nil && system.GetVersion() >= versionOfScaling
+	return err == nil && system.GetVersion() >= version12
 }
 
 // Scrub returns the state of the scrub, or nil if an upgraded cluster has never started it.

@@ -67,7 +67,7 @@ func (ev *evaluator) signatureInfo(d Digest) *signatureInfo {
 
 // revocationName returns the name whose revocations apply. Before version 12, a rename drops those of the old name.
 func (ev *evaluator) revocationName() string {
-	if ev.system.GetVersion() < versionOfScaling {
+	if ev.system.GetVersion() < version12 {
 		return ev.ruleName()
 	}
 	return ev.repository

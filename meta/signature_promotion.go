@@ -79,7 +79,7 @@ func (t *change) copyVerdict(from, to string, d Digest) {
 		return
 	}
 	row := t.verdict(from, d)
-	if t.system.GetVersion() >= versionOfSafeguards && policyProject(from) != policyProject(to) {
+	if t.system.GetVersion() >= version10 && policyProject(from) != policyProject(to) {
 		row = mergeVerdicts(registryPart(row, t.verdicts), t.targetVerdict(from, to, d))
 	}
 	if row != nil {

@@ -22,11 +22,11 @@ const (
 // verdictFeature declares the commands, key ranges and events of signature verification.
 var verdictFeature = feature{
 	commands: []commandSpec{
-		command(versionOfRemotes, adminOfAll, (*txn).setVerdictPolicy),
-		command(versionOfSafeguards, maySetProjectPolicy, (*txn).setProjectPolicy),
-		command(versionOfRemotes, nodesOnly, (*txn).putVerdict, ignoresFreeze),
-		command(versionOfRemotes, nodesOnly, (*txn).wantExaminations),
-		command(versionOfRemotes, maySetRevocation, (*txn).setRevocation),
+		command(version8, adminOfAll, (*txn).setVerdictPolicy),
+		command(version10, maySetProjectPolicy, (*txn).setProjectPolicy),
+		command(version8, nodesOnly, (*txn).putVerdict, ignoresFreeze),
+		command(version8, nodesOnly, (*txn).wantExaminations),
+		command(version8, maySetRevocation, (*txn).setRevocation),
 	},
 	ranges: []keyRange{
 		{rangeVerdictPolicy, "verdict policy", restoreNewest}, // like access rules, policies must not be rolled back
@@ -207,7 +207,7 @@ func (t *change) putVerdict(c *metav1.PutVerdict) (*metav1.Result, error) {
 	}
 	key, signers := inRepository(nil, rangeVerdict, repository, d), t.policyOf(repository).GetSigners()
 	if project := c.GetProject(); project != "" {
-		if err := needsVersion(versionOfSafeguards, t.system); err != nil {
+		if err := needsVersion(version10, t.system); err != nil {
 			return nil, err
 		}
 		key, signers = targetVerdictKey(repository, d, project), t.projectRules(project).GetSigners()
@@ -238,12 +238,12 @@ func (t *change) delIfExists(key []byte) {
 
 // deleteVerdict deletes a manifest's verification result and its pending requests for verification and scans.
 func (t *change) deleteVerdict(repository string, d Digest) {
-	if t.system.GetVersion() >= versionOfRemotes {
+	if t.system.GetVersion() >= version8 {
 		t.delIfExists(inRepository(nil, rangeVerdict, repository, d))
 		t.delIfExists(wantedKey(metav1.Examination_EXAMINATION_SIGNATURES, repository, d))
 		t.delIfExists(wantedKey(metav1.Examination_EXAMINATION_SCAN, repository, d))
 	}
-	if t.system.GetVersion() >= versionOfSafeguards {
+	if t.system.GetVersion() >= version10 {
 		t.deleteTargetVerdicts(repository, d)
 	}
 }

@@ -18,7 +18,7 @@ func (r *rows) hasRevokedSignature(repository string, signatures []*metav1.Judge
 
 // keepRevokedSignatures records the signatures of a manifest that leaves its repository or the trash, if one of them is revoked.
 func (t *change) keepRevokedSignatures(repository string, d Digest, signatures []*metav1.Judgement) {
-	if t.system.GetVersion() < versionOfScaling || len(signatures) == 0 {
+	if t.system.GetVersion() < version12 || len(signatures) == 0 {
 		return
 	}
 	key := inRepository(nil, rangeRevokedVerdict, repository, d)

@@ -199,7 +199,7 @@ func (w *world) mustStay(v *View, repository string, d Digest) (reason string) {
 		}
 		return true
 	})
-	if reason == "" && v.system.GetVersion() >= versionOfLinks && w.signed(v, repository, d) {
+	if reason == "" && v.system.GetVersion() >= version4 && w.signed(v, repository, d) {
 		reason = "a tagged manifest refers to it"
 	}
 	subject := Digest(v.manifest(repository, d).GetSubject())

@@ -89,7 +89,7 @@ func (w *world) untaggedWithout(t *txn, c *metav1.Command, k *metav1.DeleteUntag
 		whole := t.system
 		defer func() { t.system = whole }()
 		t.system = proto.CloneOf(whole)
-		t.system.Version = versionOfGC
+		t.system.Version = version3
 	case "GC-8 manifests":
 		return executeWithSettings(t, c, func(s *metav1.Settings) { s.Grace = 0 })
 	}

@@ -20,7 +20,7 @@ func (w *world) hasOptionalBlobs() bool {
 func (w *world) backfillStep() {
 	v := w.state.View()
 	defer v.Close()
-	if v.system.GetVersion() < versionOfLinks {
+	if v.system.GetVersion() < version4 {
 		if w.rng.IntN(4) == 0 {
 			w.proposeOne(&metav1.Command{Kind: &metav1.Command_RaiseVersion{RaiseVersion: &metav1.RaiseVersion{Version: NewestVersion}}})
 		}
@@ -61,7 +61,7 @@ func (w *world) checkOptionalBlobs(v *View, repository string, m Digest, row *me
 		case readable:
 			w.heldOptional[key] = true
 		case !w.heldOptional[key]:
-		case v.system.GetVersion() < versionOfLinks:
+		case v.system.GetVersion() < version4:
 			if !there {
 				delete(w.heldOptional, key)
 			}

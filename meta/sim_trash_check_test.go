@@ -117,7 +117,7 @@ func trialTxn(v *View) *txn {
 func (w *trashSim) checkRestoreIntoReusedName(v *View, p endedValue, row Value) {
 	w.trace = append(w.trace, "on trial, into the reused name: "+p.String())
 	defer func() { w.trace = w.trace[:len(w.trace)-1] }()
-	allowed, plan := w.version >= versionOfSafeguards, v.History().Restore
+	allowed, plan := w.version >= version10, v.History().Restore
 	if allowed {
 		plan = v.History().RestoreInto
 	}

@@ -248,7 +248,7 @@ func (w *trashSim) trackLives(c *metav1.Command, was, is repoState) {
 // checkRestoreIntoReused checks an accepted restore from a deleted repository into a new repository with the same name.
 func (w *trashSim) checkRestoreIntoReused(c *metav1.RestoreContent, was, is repoState) {
 	from := Life{c.GetRepository(), c.GetLife()}
-	if _, deleted := w.deleted[from]; w.version < versionOfSafeguards || !deleted || was.Created == 0 || was.hidden || was.Life != is.Life {
+	if _, deleted := w.deleted[from]; w.version < version10 || !deleted || was.Created == 0 || was.hidden || was.Life != is.Life {
 		w.fail("content of %s was restored into %s at version %d; hidden: %t", from, is.Life, w.version, was.hidden)
 	}
 	want := maps.Clone(was.live)
@@ -395,7 +395,7 @@ func (w *trashSim) droppedManifests(c *metav1.Command, was, is repoState) {
 func (w *trashSim) trashesCollected() bool {
 	v := w.state.View()
 	defer v.Close()
-	return v.system.GetVersion() >= versionOfScaling
+	return v.system.GetVersion() >= version12
 }
 
 // formerWindow returns the longest window of the tags in a manifest's history, or that of the repository if there are none.

@@ -103,7 +103,7 @@ func newTrashSim(t *testing.T, seed uint64, seen map[string]int) *trashSim {
 			w.push()
 			w.remove()
 		}
-		w.do("raise-version to=%d", versionOfConsole)
+		w.do("raise-version to=%d", version9)
 		w.hasHistory = true
 	}
 	w.link()

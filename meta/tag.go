@@ -17,7 +17,7 @@ const (
 // tagFeature declares the commands and key ranges of tags.
 var tagFeature = feature{
 	commands: []commandSpec{
-		command(versionOfStart, mayDeleteTag, (*txn).deleteTag, changesRepository, allowedInProxy, endsAsDeleted),
+		command(version1, mayDeleteTag, (*txn).deleteTag, changesRepository, allowedInProxy, endsAsDeleted),
 	},
 	ranges: []keyRange{
 		{rangeTag, "tag", restoreKeep},
@@ -145,7 +145,7 @@ func (t *txn) dropTag(repository, tag string, d Digest) error {
 	t.replaceTag(repository, tag, old, nil)
 	t.del(taggedKey(nil, repository, d, tag))
 	t.count(repository, counterDelta{tags: -1})
-	if !withRepository || t.system.GetVersion() >= versionOfAccess {
+	if !withRepository || t.system.GetVersion() >= version5 {
 		t.event(&metav1.Event{
 			Action:     metav1.Action_ACTION_DELETE_TAG,
 			Repository: repository,

@@ -40,7 +40,7 @@ func tagsOfSubject(d Digest) (tags []string) {
 // signatures, attestations or referrers. Clients rewrite the whole list for each addition. Cosign's .sbom is not a list.
 func (g Guard) addsSignature(tag string, old Digest, from string, d Digest) bool {
 	r, subject := g.access.r, SubjectOfTag(tag)
-	if subject == "" || strings.HasSuffix(tag, ".sbom") || g.access.system.GetVersion() < versionOfExternalAuth {
+	if subject == "" || strings.HasSuffix(tag, ".sbom") || g.access.system.GetVersion() < version7 {
 		return false
 	}
 	previous, next := r.manifest(g.repository, old), r.manifest(from, d)

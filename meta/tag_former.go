@@ -14,7 +14,7 @@ import (
 func (g Guard) checkFormerTags(manifests ...Digest) error {
 	r, deletion := g.access.r, policy.Access{Repository: g.repository, Verb: policy.Drop.Verb()}
 	_, unlimited := g.rights.Grant(deletion, policy.AllTags)
-	if unlimited || len(manifests) == 0 || g.access.system.GetVersion() < versionOfScaling {
+	if unlimited || len(manifests) == 0 || g.access.system.GetVersion() < version12 {
 		return nil
 	}
 	if lacksFormerTags(g.access.system, r.life(g.repository)) {

@@ -36,8 +36,8 @@ func (s *storyRunner) wantFormerTagsApply(repository string) {
 }
 
 func TestFormerTagsAreIndexedAfterAnUpgrade(t *testing.T) {
-	s := repositoryWithHistory(t, versionOfRevocations)
-	s.accept("raise_version {version: %d}", versionOfScaling)
+	s := repositoryWithHistory(t, version11)
+	s.accept("raise_version {version: %d}", version12)
 	for range 2 {
 		s.reject("conflict", "delete-manifest as=user:ci repo=a/old digest=@released")
 		if chores, err := s.view().Chores(); len(chores) == 0 {

@@ -48,7 +48,7 @@ func (g Guard) SetTagFrom(from, tag string, d Digest) error {
 	}
 	r, tombstone := g.access.r, &metav1.Tombstone{}
 	// A deleted list has no signature to lose, and a new signature never has the digest of an old one.
-	isList := IsSignatureList(tag) && g.access.system.GetVersion() >= versionOfScaling
+	isList := IsSignatureList(tag) && g.access.system.GetVersion() >= version12
 	switch row := r.tag(g.repository, tag); {
 	case row != nil && Digest(row.GetDigest()) == d:
 		return g.check(policy.Create, tag, nil, "")

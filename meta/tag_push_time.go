@@ -63,7 +63,7 @@ func WriteTimeOf(p *metav1.PushTime) *metav1.Provenance {
 }
 
 // RecordsPushTimes reports whether the cluster's version allows Envelope.push_time.
-func (v *View) RecordsPushTimes() bool { return v.system.GetVersion() >= versionOfSafeguards }
+func (v *View) RecordsPushTimes() bool { return v.system.GetVersion() >= version10 }
 
 // PushTimeOf returns a tag's push time. For a tag that was written before version 10, it is derived from the other fields.
 func PushTimeOf(tag *metav1.Tag) *metav1.PushTime {
@@ -117,7 +117,7 @@ func (t *txn) mayBackdate(repository, tag string) bool {
 
 // pushTime returns the push time of a tag that is set to d. old is its present row, or nil. The result is nil before version 10.
 func (t *txn) pushTime(repository, tag string, old *metav1.Tag, d Digest) *metav1.PushTime {
-	if t.system.GetVersion() < versionOfSafeguards {
+	if t.system.GetVersion() < version10 {
 		return nil
 	}
 	if Digest(old.GetDigest()) == d {
@@ -186,7 +186,7 @@ func (t *txn) formerPushTime(repository, tag string, d Digest) (p *metav1.PushTi
 // time changes: the tag keeps its age, revision and provenance, and there is no event.
 func (t *txn) correctPushTime(repository, tag string, old *metav1.Tag, d Digest) bool {
 	claim := t.env.GetPushTime()
-	if claim == nil || t.system.GetVersion() < versionOfSafeguards || Digest(old.GetDigest()) != d || !t.mayBackdate(repository, tag) {
+	if claim == nil || t.system.GetVersion() < version10 || Digest(old.GetDigest()) != d || !t.mayBackdate(repository, tag) {
 		return false
 	}
 	row := proto.CloneOf(old)

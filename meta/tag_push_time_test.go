@@ -48,14 +48,14 @@ func timelineAt(t *testing.T, version int) timeline {
 }
 
 func TestLocalPushesKeepTheirOrderWhenRepeatedOrWhenTheClockIsSetBack(t *testing.T) {
-	for _, version := range []int{versionOfConsole, versionOfSafeguards} {
+	for _, version := range []int{version9, version10} {
 		l := timelineAt(t, version)
 		l.at(300, putTag("app", "a", "a"))
 		l.at(200, putTag("app", "b", "b"))
 		l.at(100, putTag("app", "c", "c"))
 		l.at(400, putTag("app", "a", "a"))
 		l.keepsNewest("app", 2, "b c")
-		if version < versionOfSafeguards {
+		if version < version10 {
 			l.do(`raise_version {version: 10}`)
 		}
 		l.at(50, putTag("app", "d", "d"))
@@ -64,7 +64,7 @@ func TestLocalPushesKeepTheirOrderWhenRepeatedOrWhenTheClockIsSetBack(t *testing
 }
 
 func TestTagsThatWereMirroredBeforeVersion10KeepTheirOrder(t *testing.T) {
-	l := timelineAt(t, versionOfConsole)
+	l := timelineAt(t, version9)
 	for i, written := range []int64{30, 10, 20} {
 		tag, wall := fmt.Sprint("t", written), 100+int64(i)
 		l.at(wall, fmt.Sprintf(`envelope {provenance {time: %d relayed: true source: "far:app"}}`, written)+putTag("pulled", tag, tag))
@@ -79,7 +79,7 @@ func TestTagsThatWereMirroredBeforeVersion10KeepTheirOrder(t *testing.T) {
 }
 
 func TestAMirrorOfAnEarlierReleaseSetsThePushTimeOnlyWithDeletePermission(t *testing.T) {
-	l := timelineAt(t, versionOfSafeguards)
+	l := timelineAt(t, version10)
 	l.do(`apply_policy {end_initial: true sections: "rules" policy {
 		rules {name: "ann" who: "user:ann" role: "admin" repositories: "**"}
 		rules {name: "dev" who: "user:dev" role: "developer" repositories: "**"}}}`)
@@ -92,7 +92,7 @@ func TestAMirrorOfAnEarlierReleaseSetsThePushTimeOnlyWithDeletePermission(t *tes
 }
 
 func TestAPromotionUnderTheSameNameKeepsTheNewestBuilds(t *testing.T) {
-	l := timelineAt(t, versionOfSafeguards)
+	l := timelineAt(t, version10)
 	promote := func(to, tag, body string) string {
 		return fmt.Sprintf(`promote_content {repository: %q from: "dev" manifests: %+[3]q tags {tag: %[2]q digest: %+[3]q}}`, to, tag, digestOf(body).Bytes())
 	}
@@ -104,7 +104,7 @@ func TestAPromotionUnderTheSameNameKeepsTheNewestBuilds(t *testing.T) {
 }
 
 func TestARestoredTagGetsItsPushTimeBack(t *testing.T) {
-	l := timelineAt(t, versionOfSafeguards)
+	l := timelineAt(t, version10)
 	l.at(100, putTag("app", "old", "old"))
 	l.at(200, putTag("app", "new", "new"), `delete_tag {repository: "app" tag: "old"}`)
 	var life uint64
@@ -119,7 +119,7 @@ func TestARestoredTagGetsItsPushTimeBack(t *testing.T) {
 }
 
 func TestUndatedImportedTagsAndCachedTagsAreKept(t *testing.T) {
-	l := timelineAt(t, versionOfSafeguards)
+	l := timelineAt(t, version10)
 	l.at(100, twoPasses()[1:3]...) // t has a date, and u has none
 	l.keepsNewest("a/b", 1, "t u")
 

@@ -78,7 +78,7 @@ func withoutHashes(all, removed [][]byte) (rest [][]byte) {
 
 // SignatureHashes returns PutManifest.signature_hashes for a large manifest that is pushed with the given tags.
 func (v *View) SignatureHashes(tags []string, body []byte) [][]byte {
-	if v.system.GetVersion() < versionOfScaling || !slices.ContainsFunc(tags, IsSignatureList) {
+	if v.system.GetVersion() < version12 || !slices.ContainsFunc(tags, IsSignatureList) {
 		return nil
 	}
 	return parseSignatureList(body).hashes

@@ -29,7 +29,7 @@ func timeIndexKey(repository, tag string, row *metav1.Tag) []byte {
 
 // replaceTag replaces a tag's row old with row, and updates the time index (META-20). Either row may be nil.
 func (t *change) replaceTag(repository, tag string, old, row *metav1.Tag) {
-	ordered := t.system.GetVersion() >= versionOfConsole
+	ordered := t.system.GetVersion() >= version9
 	if ordered && old != nil {
 		t.del(timeIndexKey(repository, tag, old))
 	}

@@ -19,7 +19,7 @@ func checkTimeIndex(v *View) string {
 		want := string(timeIndexKey(repository, tag, v.tag(repository, tag)))
 		_, there := has[want]
 		due := len(at) == 0 || bytes.Compare([]byte(key), at) < 0
-		switch ordered := v.system.GetVersion() >= versionOfConsole; {
+		switch ordered := v.system.GetVersion() >= version9; {
 		case ordered && due && !there:
 			return fmt.Sprintf("%s:%s is not in the order of time", repository, tag)
 		case ordered && !due && !v.Unordered(repository):

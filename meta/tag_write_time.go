@@ -45,7 +45,7 @@ func ProvenanceOf(tag *metav1.Tag) *metav1.Provenance {
 // provenance returns the provenance to store for a write or deletion of a tag, or nil if the entry's wall time is
 // sufficient.
 func (t *change) provenance(old *metav1.Tag) *metav1.Provenance {
-	if t.system.GetVersion() < versionOfRemotes {
+	if t.system.GetVersion() < version8 {
 		return nil
 	}
 	given := t.env.GetProvenance()

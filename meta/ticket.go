@@ -18,7 +18,7 @@ const (
 
 // ticketFeature declares the command and key ranges of the issues that are opened for vulnerabilities.
 var ticketFeature = feature{
-	commands: []commandSpec{command(versionOfSafeguards, nodesOnly, (*txn).putTicket)},
+	commands: []commandSpec{command(version10, nodesOnly, (*txn).putTicket)},
 	ranges:   []keyRange{{rangeTicket, "ticket", restoreKeep}, {rangeTicketAttempts, "ticket attempts", restoreKeep}},
 }
 

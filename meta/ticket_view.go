@@ -18,7 +18,7 @@ type Tickets struct{ v *View }
 func (v *View) Tickets() Tickets { return Tickets{v} }
 
 // Supported returns KIND_UNSUPPORTED until the cluster version supports tickets.
-func (t Tickets) Supported() error { return needsVersion(versionOfSafeguards, t.v.system) }
+func (t Tickets) Supported() error { return needsVersion(version10, t.v.system) }
 
 // Attempts returns the number of attempts to create an issue in the last hour of cluster time.
 func (t Tickets) Attempts() (int, error) { return len(t.v.ticketAttempts(t.v.ClusterTime())), t.v.err }

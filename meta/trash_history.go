@@ -30,10 +30,10 @@ const (
 // historyFeature declares the commands, key ranges and events of tag history and the trash.
 var historyFeature = feature{
 	commands: []commandSpec{
-		command(versionOfHistory, mayPush, (*txn).restoreContent, changesRepository, checksQuota),
-		command(versionOfHistory, adminOfRepository, (*txn).restoreRepository, changesRepository),
-		command(versionOfHistory, adminOfRepository, withContents(trash.emptyTrash), changesRepository, allowedInProxy),
-		command(versionOfHistory, nodesOnly, (*txn).tidy),
+		command(version6, mayPush, (*txn).restoreContent, changesRepository, checksQuota),
+		command(version6, adminOfRepository, (*txn).restoreRepository, changesRepository),
+		command(version6, adminOfRepository, withContents(trash.emptyTrash), changesRepository, allowedInProxy),
+		command(version6, nodesOnly, (*txn).tidy),
 	},
 	ranges: []keyRange{
 		{rangeHistory, "history", restoreKeep},
@@ -99,7 +99,7 @@ func (r *rows) life(repository string) Life {
 }
 
 // hasHistory reports whether the cluster version supports tag history, the trash, retention, quotas and pins.
-func (t *change) hasHistory() bool { return t.system.GetVersion() >= versionOfHistory }
+func (t *change) hasHistory() bool { return t.system.GetVersion() >= version6 }
 
 // now returns the time against which deadlines are compared: cluster time without the jumps made by restores.
 func (t *change) now() int64 { return t.clock - t.system.GetSkipped() }
@@ -108,7 +108,7 @@ func (t *change) now() int64 { return t.clock - t.system.GetSkipped() }
 // tag it returns the longest window of the repository. Fallback tags also get the longest window, because signatures must
 // outlast the images that they sign.
 func Window(system *metav1.System, repository, tag string) (keep int64) {
-	if system.GetVersion() < versionOfHistory {
+	if system.GetVersion() < version6 {
 		return 0
 	}
 	settings := system.GetSettings().GetTrash()

@@ -18,7 +18,7 @@ func formerTagKey(key []byte, v *metav1.FormerValue) []byte {
 }
 
 func (t *change) isIndexedEntry(key []byte) bool {
-	return t.system.GetVersion() >= versionOfScaling && valueAt(key).Tag != ""
+	return t.system.GetVersion() >= version12 && valueAt(key).Tag != ""
 }
 
 // putEntry writes a new history entry.

@@ -18,7 +18,7 @@ func (v *View) History() History { return History{v} }
 // Kept returns KIND_UNSUPPORTED until the cluster version supports tag history.
 func (h History) Kept() error { return needsHistory(h.v.system) }
 
-func needsHistory(system *metav1.System) error { return needsVersion(versionOfHistory, system) }
+func needsHistory(system *metav1.System) error { return needsVersion(version6, system) }
 
 // now returns the time against which deadlines are compared: cluster time without the jumps made by restores.
 func (v *View) now() int64 { return v.ClusterTime() - v.system.GetSkipped() }

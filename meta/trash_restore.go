@@ -43,11 +43,11 @@ func (t *txn) restoreRepository(c *metav1.RestoreRepository) (*metav1.Result, er
 		return nil, conflict(metav1.Noun_NOUN_REPOSITORY,
 			"repository %s: is being deleted; finish that with `pontoon repo delete %[1]s`, then restore it", l.Repository)
 	case row == nil:
-		t.restoring = t.system.GetVersion() >= versionOfSafeguards // labels the event of the new repository
+		t.restoring = t.system.GetVersion() >= version10 // labels the event of the new repository
 		t.ensureRepository(l.Repository)
 		row = t.repository(l.Repository)
 		row.Created = t.formerLife(l).GetCreated()
-		if t.system.GetVersion() >= versionOfRevocations && t.wasCached(l) {
+		if t.system.GetVersion() >= version11 && t.wasCached(l) {
 			row.Kind = metav1.RepositoryKind_REPOSITORY_KIND_PROXY
 		}
 	}
@@ -82,7 +82,7 @@ func (t *change) undoesCacheDeletion(c *metav1.Command, repository string) bool 
 // restoresToCache reports whether a pull-through cache has filled both l and the repository that has its name now, if there is one.
 func (r *rows) restoresToCache(system *metav1.System, l Life) bool {
 	row := r.repository(l.Repository)
-	if system.GetVersion() < versionOfScaling || (row != nil && !isCached(row)) {
+	if system.GetVersion() < version12 || (row != nil && !isCached(row)) {
 		return false
 	}
 	return r.life(l.Repository) == l || r.wasCached(l)

@@ -15,7 +15,7 @@ import (
 
 // restoreDeleted applies a RestoreContent whose life is not that of the current repository.
 func (t *txn) restoreDeleted(l Life, c *metav1.RestoreContent) error {
-	if t.system.GetVersion() < versionOfSafeguards || t.repository(l.Repository) == nil {
+	if t.system.GetVersion() < version10 || t.repository(l.Repository) == nil {
 		return noDeletedRepository(l.Repository)
 	}
 	if err := cmp.Or(t.access().checkCanSeeDeleted(identityOf(t.env.GetActor()), t.rights, l), t.checkWritable(l.Repository)); err != nil {
@@ -81,7 +81,7 @@ func (h History) Holding(l Life, d Digest) bool { return h.v.has(l.key(rangeHeld
 // policies treat the image as new there, so a tag that they cover is written in a step of its own, which can wait for the
 // verification of the image.
 func (h History) RestoreInto(v Value, at Point, seen uint64) ([]*metav1.RestoreContent, error) {
-	if err := needsVersion(versionOfSafeguards, h.v.system); err != nil {
+	if err := needsVersion(version10, h.v.system); err != nil {
 		return nil, err
 	}
 	steps, err := h.Restore(v, at, seen)

@@ -15,7 +15,7 @@ const maxUpgradeTags = 20_000
 // imagesFailingStricterPolicies returns the tagged images that meet a policy of their repository, but may not from version 10 on.
 func (v *View) imagesFailingStricterPolicies(now int64) []string {
 	upgraded := proto.CloneOf(v.system)
-	upgraded.Version = versionOfSafeguards
+	upgraded.Version = version10
 	return v.findTags(v.rulesForTag, func(rules []admissionRule, repository string, d Digest) bool {
 		return v.failsAt(upgraded, rules, repository, d, now)
 	})
@@ -24,7 +24,7 @@ func (v *View) imagesFailingStricterPolicies(now int64) []string {
 // unassessedImages returns the tagged images that meet a policy with deny_unscanned, but not from version 12 on.
 func (v *View) unassessedImages(now int64) []string {
 	upgraded := proto.CloneOf(v.system)
-	upgraded.Version = versionOfScaling
+	upgraded.Version = version12
 	return v.findTags(v.rulesDenyingUnscanned, func(rules []admissionRule, repository string, d Digest) bool {
 		return v.hasCompletedScan(repository, d, IsUnassessed) && v.failsAt(upgraded, rules, repository, d, now)
 	})

@@ -16,10 +16,10 @@ import (
 func (t *txn) finalizeUpgrade(c *metav1.RaiseVersion) (*metav1.Result, error) {
 	previous := t.system.GetVersion()
 	result, err := cluster{&t.change}.raiseVersion(c)
-	if err == nil && previous < versionOfScaling && t.tracksRenames() {
+	if err == nil && previous < version12 && t.tracksRenames() {
 		t.upgradeRenames()
 	}
-	if err != nil || previous >= versionOfRevocations || c.GetVersion() < versionOfScaling {
+	if err != nil || previous >= version11 || c.GetVersion() < version12 {
 		return result, err
 	}
 	t.delegateEarlierRules(previous)
@@ -42,7 +42,7 @@ func (t *txn) delegateEarlierRules(previous uint32) {
 
 // mayBeDelegated reports whether a version stores such a rule in the registry's policy even if a project admin sets it.
 func mayBeDelegated(rule *metav1.RetentionRule, version uint32) bool {
-	return version < versionOfSafeguards || retention.Project(rule) == ""
+	return version < version10 || retention.Project(rule) == ""
 }
 
 // haveProjectAdmins reports whether each pattern has an admin who is not a registry-wide admin.

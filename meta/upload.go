@@ -11,12 +11,12 @@ const rangeUpload byte = 0x20 // name id -> Upload
 // uploadFeature declares the commands and key ranges of uploads.
 var uploadFeature = feature{
 	commands: []commandSpec{
-		command(versionOfStart, mayPush, withContents(uploads.openUpload), changesRepository),
-		command(versionOfStart, mayPush, withContents(uploads.takeUpload), ignoresFreeze),
-		command(versionOfStart, mayPush, withContents(uploads.saveUpload), ignoresFreeze),
-		command(versionOfStart, mayPush, withContents(uploads.commitUpload), changesRepository),
-		command(versionOfStart, mayPush, withContents(uploads.cancelUpload), ignoresFreeze),
-		command(versionOfStart, nodesOnly, withContents(uploads.expireUploads), idempotent),
+		command(version1, mayPush, withContents(uploads.openUpload), changesRepository),
+		command(version1, mayPush, withContents(uploads.takeUpload), ignoresFreeze),
+		command(version1, mayPush, withContents(uploads.saveUpload), ignoresFreeze),
+		command(version1, mayPush, withContents(uploads.commitUpload), changesRepository),
+		command(version1, mayPush, withContents(uploads.cancelUpload), ignoresFreeze),
+		command(version1, nodesOnly, withContents(uploads.expireUploads), idempotent),
 	},
 	ranges: []keyRange{
 		{rangeUpload, "upload", restoreDrop},
@@ -227,7 +227,7 @@ func (t uploads) uploadAt(id, repository string, revision uint64) (uploadStep, e
 // stepAt is like uploadAt, for a command with the field incremental.
 func (t uploads) stepAt(id, repository string, revision uint64, incremental bool) (uploadStep, error) {
 	if incremental {
-		if err := needsVersion(versionOfSafeguards, t.tx.system); err != nil {
+		if err := needsVersion(version10, t.tx.system); err != nil {
 			return uploadStep{}, err
 		}
 	}
@@ -334,4 +334,4 @@ func (v *View) Uploads(after string, n int) (rows []UploadItem, more bool, err e
 
 // IncrementalUploads reports whether the cluster version supports the field incremental of the upload commands, and the
 // storage layouts that go with it.
-func (v *View) IncrementalUploads() bool { return v.system.GetVersion() >= versionOfSafeguards }
+func (v *View) IncrementalUploads() bool { return v.system.GetVersion() >= version10 }

@@ -73,7 +73,7 @@ func (t uploads) repeatCommit(c *metav1.CommitUpload, d Digest) (*metav1.Result,
 	if Digest(u.GetDigest()) != d {
 		return nil, invalid(metav1.Noun_NOUN_DIGEST, "upload %s: was committed as %s, got %s", c.GetId(), Digest(u.GetDigest()), d)
 	}
-	if t.tx.system.GetVersion() >= versionOfGC {
+	if t.tx.system.GetVersion() >= version3 {
 		if t.tx.liveBlob(c.GetRepository(), d, t.tx.clock, t.tx.settings().GetGrace()) == nil {
 			return nil, noUpload(c.GetId())
 		}

@@ -14,7 +14,7 @@ func (t uploads) openDeferred(id, repository string, revision uint64, open *meta
 		return revision, nil
 	}
 	u := t.tx.upload(id)
-	if err := needsVersion(versionOfSafeguards, t.tx.system); err != nil || (u != nil && !IsUnwritten(u)) {
+	if err := needsVersion(version10, t.tx.system); err != nil || (u != nil && !IsUnwritten(u)) {
 		return revision, err
 	}
 	if row := t.tx.collection(); row.GetRunning() != nil || row.GetLastEnded() > open.GetWrittenAfter() {
@@ -34,7 +34,7 @@ func IsUnwritten(u *metav1.Upload) bool {
 }
 
 // DeferredUploads reports whether the cluster version supports the field open of SaveUpload and CommitUpload.
-func (v *View) DeferredUploads() bool { return v.system.GetVersion() >= versionOfSafeguards }
+func (v *View) DeferredUploads() bool { return v.system.GetVersion() >= version10 }
 
 // HasUploadRow reports whether an upload is recorded. Unlike Upload, it includes expired uploads.
 func (v *View) HasUploadRow(id string) bool { return v.upload(id) != nil }

@@ -10,7 +10,7 @@ const rangeMirrorUpload byte = 0xa4 // name mirror, SHA-256 of the target reposi
 
 // mirrorUploadFeature declares the command and the key range of the unfinished uploads of push mirrors.
 var mirrorUploadFeature = feature{
-	commands: []commandSpec{command(versionOfSafeguards, nodesOnly, withChange(mirrorUploads.save))},
+	commands: []commandSpec{command(version10, nodesOnly, withChange(mirrorUploads.save))},
 	ranges:   []keyRange{{rangeMirrorUpload, "mirror upload", restoreDrop}}, // the original cluster may still use the sessions
 }
 
@@ -31,7 +31,7 @@ func mirrorUploadKey(mirror string, id []byte) []byte {
 // MirrorUpload returns the encrypted session of a mirror's unfinished upload, or nil. The error is KIND_UNSUPPORTED until
 // the cluster version supports these rows.
 func (v *View) MirrorUpload(mirror string, id [sha256.Size]byte) ([]byte, error) {
-	if err := needsVersion(versionOfSafeguards, v.system); err != nil {
+	if err := needsVersion(version10, v.system); err != nil {
 		return nil, err
 	}
 	row := &metav1.MirrorUpload{}

@@ -16,7 +16,7 @@ func supersededKey(store, key string) []byte {
 // discards the upload that listed it. Its row has no index, because the deletion must not raise the ownership marker
 // above any backup (GC-9).
 func (t uploads) supersede(store string, p *metav1.Piece) {
-	if t.tx.system.GetVersion() < versionOfSafeguards {
+	if t.tx.system.GetVersion() < version10 {
 		t.tx.condemn(store, p.GetKey(), p.GetSize(), "")
 		return
 	}
@@ -28,7 +28,7 @@ func (t uploads) supersede(store string, p *metav1.Piece) {
 // discardDuplicate marks the key of a commit for deletion, because another push stored the same digest first.
 func (t uploads) discardDuplicate(store, key string, size int64) {
 	switch {
-	case t.tx.system.GetVersion() >= versionOfRevocations:
+	case t.tx.system.GetVersion() >= version11:
 		t.supersede(store, &metav1.Piece{Key: key, Size: size})
 	case t.tx.object(store, key).GetCondemned() == nil:
 		t.tx.condemn(store, key, size, "")
@@ -41,7 +41,7 @@ func (t uploads) supersedeUnsaved(store string, c *metav1.CommitUpload) error {
 	if len(c.GetSuperseded()) == 0 {
 		return nil
 	}
-	if err := needsVersion(versionOfSafeguards, t.tx.system); err != nil {
+	if err := needsVersion(version10, t.tx.system); err != nil {
 		return err
 	}
 	if err := checkLength("pieces", len(c.GetSuperseded())); err != nil {

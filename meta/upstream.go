@@ -14,7 +14,7 @@ const rangeUpstreamListing byte = 0xa8 // name repository, digest subject (none 
 
 // upstreamFeature declares the command and key range for the recorded responses of upstreams.
 var upstreamFeature = feature{
-	commands: []commandSpec{command(versionOfSafeguards, nodesOnly, (*txn).recordUpstream, ignoresFreeze)},
+	commands: []commandSpec{command(version10, nodesOnly, (*txn).recordUpstream, ignoresFreeze)},
 	ranges:   []keyRange{{rangeUpstreamListing, "upstream-listing", restoreKeep}},
 }
 
@@ -67,7 +67,7 @@ func (t *txn) recordUpstream(c *metav1.RecordUpstream) (*metav1.Result, error) {
 
 // deleteUpstreamListing deletes the recorded responses about a manifest, or about the repository if subject is empty.
 func (t *change) deleteUpstreamListing(repository string, subject Digest) {
-	if key := inRepository(nil, rangeUpstreamListing, repository, subject); t.system.GetVersion() >= versionOfSafeguards && t.has(key) {
+	if key := inRepository(nil, rangeUpstreamListing, repository, subject); t.system.GetVersion() >= version10 && t.has(key) {
 		t.del(key)
 	}
 }
@@ -77,7 +77,7 @@ func (t *change) deleteUpstreamListing(repository string, subject Digest) {
 // cached or the cluster version is too old.
 func (p Proxies) Listing(repository string, subject Digest) (*metav1.UpstreamListing, error) {
 	v := p.v
-	if row := v.repository(repository); v.system.GetVersion() < versionOfSafeguards || !isCached(row) || row.GetDeleting() ||
+	if row := v.repository(repository); v.system.GetVersion() < version10 || !isCached(row) || row.GetDeleting() ||
 		(subject != "" && v.manifest(repository, subject) == nil) {
 		return nil, v.err
 	}
@@ -87,7 +87,7 @@ func (p Proxies) Listing(repository string, subject Digest) (*metav1.UpstreamLis
 }
 
 // RecordsDenials reports whether the cluster version supports RecordUpstream.denial.
-func (p Proxies) RecordsDenials() bool { return p.v.system.GetVersion() >= versionOfScaling }
+func (p Proxies) RecordsDenials() bool { return p.v.system.GetVersion() >= version12 }
 
 // UpstreamDenial returns KIND_DENIED if the upstream's policy denied a cached manifest at the last check.
 func (p Proxies) UpstreamDenial(repository string, d Digest) error {

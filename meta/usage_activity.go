@@ -21,7 +21,7 @@ var activityFeature = feature{ranges: []keyRange{{rangeActivityBackfill, "activi
 
 // addActivity adds pulls to an existing repository and its project, and advances their last push to the wall time pushed.
 func (t *change) addActivity(repository string, pushed, pulls int64) {
-	if t.system.GetVersion() < versionOfSafeguards {
+	if t.system.GetVersion() < version10 {
 		return
 	}
 	row := t.repository(repository)
@@ -53,7 +53,7 @@ func isFallbackName(tag string) bool { return SubjectOfTag(tag) != "" }
 
 // recordPulls adds the pulls of a manifest to the totals, unless the backfill has yet to read the manifest's row.
 func (t *change) recordPulls(repository string, d Digest, n int64) {
-	if t.system.GetVersion() < versionOfSafeguards {
+	if t.system.GetVersion() < version10 {
 		return
 	}
 	backfill := &metav1.ActivityBackfill{}

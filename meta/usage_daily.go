@@ -11,7 +11,7 @@ const rangeDay byte = 0x94 // u64 day mod DaysKept, name project or ** -> Day
 
 // dayFeature declares the commands and key ranges of daily usage statistics.
 var dayFeature = feature{
-	commands: []commandSpec{command(versionOfConsole, nodesOnly, withChange(days.measure))},
+	commands: []commandSpec{command(version9, nodesOnly, withChange(days.measure))},
 	ranges: []keyRange{
 		{rangeDay, "day", restoreKeep}, // the days between the snapshot and the restore have no statistics
 	},
@@ -45,7 +45,7 @@ type days struct{ tx *change }
 
 // addPulls adds each project's pulls to the hour of the command.
 func (t days) addPulls(byProject map[string]int64) {
-	if t.tx.system.GetVersion() < versionOfConsole || len(byProject) == 0 || t.tx.wall < 0 {
+	if t.tx.system.GetVersion() < version9 || len(byProject) == 0 || t.tx.wall < 0 {
 		return
 	}
 	number, at := DayOf(t.tx.wall), int(t.tx.wall%day/hour)
@@ -114,7 +114,7 @@ func (v *View) Days() Days { return Days{v} }
 // Gap returns a message that explains why daily usage is not being recorded, or "" if it is.
 func (d Days) Gap() string {
 	switch {
-	case d.v.system.GetVersion() < versionOfConsole:
+	case d.v.system.GetVersion() < version9:
 		return "daily usage is recorded once the upgrade is finalized: run `pontoon cluster finalize`"
 	case len(d.v.system.GetUnmetered()) > 0:
 		return "project sizes are being measured after an upgrade: until that finishes they are too low, and are not recorded"

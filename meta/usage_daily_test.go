@@ -59,7 +59,7 @@ func (s *storyRunner) dayDue(number int64) bool {
 }
 
 func TestDailyUsageSumsPullsAndRecordsFinalSize(t *testing.T) {
-	s := newDays(t, versionOfConsole)
+	s := newDays(t, version9)
 	s.store("p/a", "a", 70)
 	s.store("p/b", "a", 70)
 	s.store("q/a", "b", 5)
@@ -85,7 +85,7 @@ func TestDailyUsageSumsPullsAndRecordsFinalSize(t *testing.T) {
 }
 
 func TestManyProjectsAreMeasuredInStepsAndEachOnce(t *testing.T) {
-	s := newDays(t, versionOfConsole)
+	s := newDays(t, version9)
 	const projects = cleanupStep + 3
 	for i := range projects {
 		s.store(fmt.Sprintf("p%03d/a", i), "a", 10)
@@ -101,7 +101,7 @@ func TestManyProjectsAreMeasuredInStepsAndEachOnce(t *testing.T) {
 }
 
 func TestRecordingADayDeletesAtMostOneOldDay(t *testing.T) {
-	s := newDays(t, versionOfConsole)
+	s := newDays(t, version9)
 	s.store("p/a", "a", 70)
 	s.must("put repo=empty/a digest=@m-e")
 	s.pull("p/a", "a", 1)
@@ -122,7 +122,7 @@ func TestRecordingADayDeletesAtMostOneOldDay(t *testing.T) {
 }
 
 func TestNoDayIsDueBeforeTheFirstProjectOrTwice(t *testing.T) {
-	s := newDays(t, versionOfConsole)
+	s := newDays(t, version9)
 	s.clock = 5 * day
 	due := []bool{s.dayDue(4)}
 	s.store("p/a", "a", 70)
@@ -134,7 +134,7 @@ func TestNoDayIsDueBeforeTheFirstProjectOrTwice(t *testing.T) {
 }
 
 func TestDailyUsageIsNotRecordedBeforeUpgrade(t *testing.T) {
-	s := newDays(t, versionOfConsole-1)
+	s := newDays(t, version9-1)
 	s.store("p/a", "a", 70)
 	s.pull("p/a", "a", 1)
 	results, err := s.apply(measureDay(0))
@@ -144,7 +144,7 @@ func TestDailyUsageIsNotRecordedBeforeUpgrade(t *testing.T) {
 }
 
 func TestTheLargestProjectsComeFirstAndAllAreInTheSum(t *testing.T) {
-	s := newDays(t, versionOfConsole)
+	s := newDays(t, version9)
 	for i, size := range []int{3, 9, 1, 7} {
 		s.store(fmt.Sprintf("p%d/a", i), fmt.Sprint(i), size)
 	}

@@ -218,7 +218,7 @@ const maxMergedProjects = 64
 // blobLists returns the prefixes of the key ranges whose digests include each blob that the selection may need.
 func (s *measurer) blobLists() (lists [][]byte) {
 	all := [][]byte{prefixKey(nil, rangeBlob)}
-	if s.v.system.GetVersion() < versionOfHistory || len(s.v.system.GetUnmetered()) > 0 {
+	if s.v.system.GetVersion() < version6 || len(s.v.system.GetUnmetered()) > 0 {
 		return all
 	}
 	patterns := []string{s.Repositories}

@@ -18,14 +18,14 @@ const (
 // userFeature declares the commands, key ranges and events of local users.
 var userFeature = feature{
 	commands: []commandSpec{
-		command(versionOfRevocations, mayCreateUser, withChange(localUsers.create)),
-		command(versionOfRevocations, mayImportUsers, withChange(localUsers.importAll)),
-		command(versionOfRevocations, mayUpdateUser, withChange(localUsers.update)),
-		command(versionOfRevocations, mayDeleteUser, withChange(localUsers.delete)),
-		command(versionOfRevocations, nodesOnly, withChange(localUsers.redeemLink)),
-		command(versionOfRevocations, nodesOnly, withChange(localUsers.changeCredentials)),
-		command(versionOfRevocations, nodesOnly, withChange(localUsers.useCode)),
-		command(versionOfRevocations, nodesOnly, withChange(localUsers.reseal)),
+		command(version11, mayCreateUser, withChange(localUsers.create)),
+		command(version11, mayImportUsers, withChange(localUsers.importAll)),
+		command(version11, mayUpdateUser, withChange(localUsers.update)),
+		command(version11, mayDeleteUser, withChange(localUsers.delete)),
+		command(version11, nodesOnly, withChange(localUsers.redeemLink)),
+		command(version11, nodesOnly, withChange(localUsers.changeCredentials)),
+		command(version11, nodesOnly, withChange(localUsers.useCode)),
+		command(version11, nodesOnly, withChange(localUsers.reseal)),
 	},
 	ranges: []keyRange{
 		{rangeUser, "user", restoreNewest},

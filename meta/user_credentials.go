@@ -79,7 +79,7 @@ func (t localUsers) reset(subject string, row *metav1.User, link *metav1.Passwor
 	if totp := row.GetTotp(); totp != nil {
 		totp.Failures, totp.LockedUntil = 0, 0
 	}
-	if t.tx.system.GetVersion() >= versionOfScaling {
+	if t.tx.system.GetVersion() >= version12 {
 		row.Issued = t.tx.stamp()
 	}
 	if link == nil && p != nil {

@@ -22,8 +22,8 @@ const AwaitLoginDays = 7
 // identityFeature declares the commands, key range and events that keep users apart from their names.
 var identityFeature = feature{
 	commands: []commandSpec{
-		command(versionOfScaling, adminOfAll, withChange(accounts.confirmAccounts)),
-		command(versionOfScaling, mayMoveUsers, withChange(accounts.moveUsers)),
+		command(version12, adminOfAll, withChange(accounts.confirmAccounts)),
+		command(version12, mayMoveUsers, withChange(accounts.moveUsers)),
 	},
 	ranges: []keyRange{{rangeNamePeriod, "name period", restoreNewest}},
 	actions: actionNames{
@@ -33,9 +33,9 @@ var identityFeature = feature{
 }
 
 // Identities returns KIND_UNSUPPORTED until the cluster version reserves names and follows renamed users.
-func (a Access) Identities() error { return needsVersion(versionOfScaling, a.system) }
+func (a Access) Identities() error { return needsVersion(version12, a.system) }
 
-func (t accounts) tracksNames() bool { return t.tx.system.GetVersion() >= versionOfScaling }
+func (t accounts) tracksNames() bool { return t.tx.system.GetVersion() >= version12 }
 
 // hasNamedUsers reports whether any name may be reserved.
 func (r *rows) hasNamedUsers() bool {

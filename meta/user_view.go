@@ -12,7 +12,7 @@ func PasswordPurpose(subject string) string { return "password of " + subject }
 func TOTPPurpose(subject string) string { return "second factor of " + subject }
 
 // LocalUsers returns KIND_UNSUPPORTED until the cluster version supports local users.
-func (a Access) LocalUsers() error { return needsVersion(versionOfRevocations, a.system) }
+func (a Access) LocalUsers() error { return needsVersion(version11, a.system) }
 
 // user returns the row of a local user, even of a deleted user, or nil.
 func (r *rows) user(subject string) *metav1.User {
@@ -47,7 +47,7 @@ func (a Access) PasswordLink(subject string) *metav1.PasswordLink {
 }
 
 // RecordsIssuers reports whether the cluster version records the issuers of links, and revocations for later restores.
-func (a Access) RecordsIssuers() bool { return a.system.GetVersion() >= versionOfScaling }
+func (a Access) RecordsIssuers() bool { return a.system.GetVersion() >= version12 }
 
 // PasswordSchemes returns the distinct schemes of the local users' passwords. It reads one key for each.
 func (a Access) PasswordSchemes() (schemes []string) {

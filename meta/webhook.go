@@ -20,12 +20,12 @@ const (
 // webhookFeature declares the commands, key ranges and events of webhooks.
 var webhookFeature = feature{
 	commands: []commandSpec{
-		command(versionOfExternalAuth, mayCreateWebhook, withChange(webhooks.create)),
-		command(versionOfSafeguards, adminOfAny, withChange(webhooks.update)),
-		command(versionOfExternalAuth, adminOfAny, withChange(webhooks.remove)),
-		command(versionOfExternalAuth, adminOfAny, withChange(webhooks.resend)),
-		command(versionOfExternalAuth, nodesOnly, withChange(webhooks.advance)),
-		command(versionOfExternalAuth, adminOfAll, (*txn).resume),
+		command(version7, mayCreateWebhook, withChange(webhooks.create)),
+		command(version10, adminOfAny, withChange(webhooks.update)),
+		command(version7, adminOfAny, withChange(webhooks.remove)),
+		command(version7, adminOfAny, withChange(webhooks.resend)),
+		command(version7, nodesOnly, withChange(webhooks.advance)),
+		command(version7, adminOfAll, (*txn).resume),
 	},
 	ranges: []keyRange{
 		{rangeWebhook, "webhook", restoreKeep},
@@ -126,7 +126,7 @@ func (t webhooks) create(c *metav1.CreateWebhook) (*metav1.Result, error) {
 		Name: w.GetName(), Repositories: w.GetRepositories(), Actions: w.GetActions(), Format: w.GetFormat(), Sealed: w.GetSealed(),
 		Created: t.tx.stamp(), Maker: t.creator(),
 	}
-	if t.tx.system.GetVersion() >= versionOfSafeguards {
+	if t.tx.system.GetVersion() >= version10 {
 		row.Options = w.GetOptions()
 	}
 	t.save(row)

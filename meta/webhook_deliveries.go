@@ -32,7 +32,7 @@ func (r *rows) deliveries(name string) []*metav1.Delivery {
 }
 
 func (t webhooks) recordDeliveries(name string, results []*metav1.Delivery) {
-	if len(results) > 0 && t.tx.system.GetVersion() >= versionOfSafeguards {
+	if len(results) > 0 && t.tx.system.GetVersion() >= version10 {
 		recent := AppendDeliveries(t.tx.deliveries(name), results...)
 		t.tx.put(nameKey(nil, rangeDeliveries, name), &metav1.RecentDeliveries{Deliveries: recent})
 	}

@@ -8,7 +8,7 @@ import (
 )
 
 func TestWebhookUpdate(t *testing.T) {
-	l := timelineAt(t, versionOfConsole)
+	l := timelineAt(t, version9)
 	l.do(`apply_policy {end_initial: true sections: "rules" policy {
 		rules {name: "ann" who: "user:ann" role: "admin" repositories: "a/x"}
 		rules {name: "bob" who: "user:bob" role: "admin" repositories: "b/**"}}}`,

@@ -16,15 +16,15 @@ type Webhooks struct{ v *View }
 func (v *View) Webhooks() Webhooks { return Webhooks{v} }
 
 // Possible returns KIND_UNSUPPORTED until the cluster version supports webhooks.
-func (h Webhooks) Possible() error { return needsVersion(versionOfExternalAuth, h.v.system) }
+func (h Webhooks) Possible() error { return needsVersion(version7, h.v.system) }
 
 // SupportsOptions returns KIND_UNSUPPORTED until the cluster version supports options and updates of webhooks.
-func (h Webhooks) SupportsOptions() error { return needsVersion(versionOfSafeguards, h.v.system) }
+func (h Webhooks) SupportsOptions() error { return needsVersion(version10, h.v.system) }
 
 // SupportsFormat returns KIND_UNSUPPORTED until every node knows a payload format. An older leader would send CloudEvents instead.
 func (h Webhooks) SupportsFormat(format string) error {
 	if format == "slack" || format == "teams" {
-		return needsVersion(versionOfSafeguards, h.v.system)
+		return needsVersion(version10, h.v.system)
 	}
 	return h.Possible()
 }
