@@ -36,9 +36,9 @@ MEMORY   = export TMPDIR=$$(.ci/scratch);
 SCRATCH  = export GOTMPDIR=$${TMPDIR:-/tmp}; $(MEMORY)
 # UNIT lists the folders with tests of the product's packages. The slowest come first, so that they do not run alone at the end.
 # blobs/s3 belongs to test-services, and TOOLS to test-tools.
-TOOLS    = ./cmd/released ./cmd/internal/producttest/site ./meta/internal/replay
-SLOWEST  = ./cmd/internal/cli ./cluster ./cmd/internal/{producttest,server} ./meta ./cluster/{gc,backup,transport} ./api/console ./blobs/{gcs,fs} \
-	./cmd/internal/{protection,p2p/agent,p2p/tracker}
+TOOLS    = ./cmd/released ./cmd/internal/testsupport/producttest/site ./meta/internal/replay
+SLOWEST  = ./cmd/internal/cli ./cluster ./cmd/internal/{testsupport/producttest,server} ./meta ./cluster/{gc,backup,transport} ./api/console ./blobs/{gcs,fs} \
+	./cmd/internal/{recovery/verification,p2p/agent,p2p/tracker}
 UNIT     = $$(go list -find -f '{{if or .TestGoFiles .XTestGoFiles}}.{{slice .ImportPath (len .Module.Path)}}{{end}}' \
 	$(SLOWEST) ./{api,cluster,blobs,cmd,meta,proto,deploy}/... | grep -vx $(addprefix -e ,./blobs/s3 $(TOOLS)))
 TEST     = .ci/test -timeout 30m -parallel $(PARALLEL)
@@ -155,7 +155,7 @@ test-mistakes:
 	run=$$(.ci/marked mistakes chaos/soak/drill); $(SCRATCH) $(TEST) -count=1 -parallel 2 ./chaos/soak/drill -run "$$run" -mistakes.seed=1
 
 test-tools:
-	$(SCRATCH) $(TEST) ./chaos/{bench,check,exhibits,proxy,testport} ./chaos/internal/... $(TOOLS)
+	$(SCRATCH) $(TEST) ./chaos/{bench,check,exhibits,proxy} ./chaos/internal/... $(TOOLS)
 
 race: install-test build ## run all concurrent tests with the race detector
 	$(SCRATCH) .ci/race all -parallel $(PARALLEL)
@@ -306,7 +306,7 @@ dialects: install-test ## test storage, garbage collection and backups against a
 	go test -count=1 -timeout 2h $$(grep -rlx //test:dialects blobs cmd | xargs dirname | sed 's,^,./,') -run "$$run" -dialects
 
 product: ## compare the whole product with its model on new seeds for DURATION (5m), and save each failure as a test (SEED)
-	run=$$(.ci/marked product cmd/internal/producttest); $(MEMORY) $(E2E) -timeout 0 ./cmd/internal/producttest -run "$$run" \
+	run=$$(.ci/marked product cmd/internal/testsupport/producttest); $(MEMORY) $(E2E) -timeout 0 ./cmd/internal/testsupport/producttest -run "$$run" \
 		-product.duration=$(or $(DURATION),5m) -product.seed=$(or $(SEED),0) -product.save=testdata
 
 sim: ## simulate NODES (3) nodes with faults for DURATION (1h) of simulated time (SEED)

@@ -27,7 +27,7 @@ const module = "github.com/pontoon-registry/pontoon"
 const maxLines = 500
 
 // maxDepth limits the folder depth of hand-written Go code; cluster/transport has depth two. Folders named internal, and
-// the groups chaos/soak, chaos/perf, cmd/internal/p2p and cmd/internal/producttest, do not count.
+// the groups that flatten removes, do not count.
 const maxDepth = 2
 
 // topLevel lists the names allowed in the root folder, in addition to names that start with a dot.
@@ -331,7 +331,8 @@ func isSharedLeaf(dir, imported string) bool {
 
 // flatten removes the folders that do not count towards the depth of a package.
 var flatten = strings.NewReplacer(
-	"/internal/producttest/", "/", "/internal/p2p/", "/", "/internal/", "/",
+	"/internal/testsupport/producttest/", "/", "/internal/testsupport/", "/",
+	"/internal/harbor/", "/", "/internal/p2p/", "/", "/internal/packages/", "/", "/internal/recovery/", "/", "/internal/", "/",
 	"chaos/soak/", "chaos/", "chaos/perf/", "chaos/", "chaos/kube/", "chaos/",
 ).Replace
 

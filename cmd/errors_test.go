@@ -30,8 +30,8 @@ var (
 	// serverCode lists the path prefixes whose messages can reach clients of the API.
 	serverCode = []string{
 		"api/", "blobs/", "cluster/", "meta/",
-		"cmd/internal/denials/", "cmd/internal/jobs/", "cmd/internal/outdated/", "cmd/internal/p2p/fleet/",
-		"cmd/internal/p2p/agent/", "cmd/internal/protection/", "cmd/internal/server/",
+		"cmd/internal/denials/", "cmd/internal/jobs/", "cmd/internal/recovery/outdated/", "cmd/internal/p2p/fleet/",
+		"cmd/internal/p2p/agent/", "cmd/internal/recovery/verification/", "cmd/internal/server/",
 	}
 	// mayNameFlags lists the server code that builds commands, or names the flags of other programs.
 	mayNameFlags = []string{"api/oidc/profiles.go", "api/suggest/", "blobs/blobstest/", "blobs/gcs/inspect.go"}

@@ -18,7 +18,7 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/pontoon-registry/pontoon/chaos/testport"
+	"github.com/pontoon-registry/pontoon/blobs/testport"
 )
 
 const fakeGCSInstall = "go install github.com/fsouza/fake-gcs-server@v1.56.1"

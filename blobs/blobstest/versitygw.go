@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pontoon-registry/pontoon/chaos/testport"
+	"github.com/pontoon-registry/pontoon/blobs/testport"
 )
 
 // versitygwInstall is the command that installs the S3 server for tests.

@@ -16,7 +16,7 @@ func TestTheGuideImportsAndRetiresARobotSecret(t *testing.T) {
 	guide := docpage.ReadGuide(t, "admin/auth/imported-credentials")
 	n := harness.NewAuthCluster(t, harness.NewDirectory(t), harness.Options{NoBalancer: true}, "ann").Nodes[0]
 	guide.OnNode(n, n.Addr)
-	guide.Export("DATA=" + harness.RepoPath("cmd/internal/harbordump/testdata"))
+	guide.Export("DATA=" + harness.RepoPath("cmd/internal/harbor/harbordump/testdata"))
 	guide.MustRun(`cp "$DATA/main.sql" harbor.sql; cp "$DATA/secretkey" .`)
 	n.MustCLI("apply", "--yes", "-f", guide.Save("access.yml", "projects: [{name: team}]\nrobots: [{name: team/ci, role: viewer}]\n"))
 	robot := harness.Account{Name: "robot$team+ci", Password: "f1gYDMbiNW4hcA8Wp3vcWrNV6cqSM3Te"}

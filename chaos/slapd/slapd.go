@@ -19,7 +19,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pontoon-registry/pontoon/chaos/testport"
+	"github.com/pontoon-registry/pontoon/blobs/testport"
 )
 
 // The entries that every server has, and the service account's password. Only Service may search.

@@ -26,7 +26,7 @@ func (c *filledCluster) invitations(n *harness.Node) func(*harness.Node) {
 // importedCredentials stores the secret of a robot and the passwords of local users from Harbor.
 func (c *filledCluster) importedCredentials(n *harness.Node) func(*harness.Node) {
 	c.run(n, "apply --source harbor --yes -f "+c.file("projects: [{name: team}]\nrobots: [{name: team/ci, role: viewer}]\n"))
-	data := harness.RepoPath("cmd/internal/harbordump/testdata")
+	data := harness.RepoPath("cmd/internal/harbor/harbordump/testdata")
 	_, err := c.try(n, fmt.Sprintf("import harbor credentials %s/main.sql --key-file %[1]s/secretkey", data))
 	c.denied(err, "does not exist") // the dump has more robots than this registry
 	check := func(n *harness.Node) {

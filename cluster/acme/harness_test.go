@@ -17,7 +17,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pontoon-registry/pontoon/chaos/testport"
+	"github.com/pontoon-registry/pontoon/blobs/testport"
 	"github.com/pontoon-registry/pontoon/cluster/trust"
 	"github.com/pontoon-registry/pontoon/meta"
 	"github.com/pontoon-registry/pontoon/meta/kv"

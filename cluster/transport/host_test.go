@@ -20,7 +20,7 @@ import (
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 
-	"github.com/pontoon-registry/pontoon/chaos/testport"
+	"github.com/pontoon-registry/pontoon/blobs/testport"
 )
 
 const checkMethod = "/grpc.health.v1.Health/Check"

@@ -16,7 +16,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/pontoon-registry/pontoon/chaos/testport"
+	"github.com/pontoon-registry/pontoon/blobs/testport"
 )
 
 const (

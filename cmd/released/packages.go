@@ -12,7 +12,7 @@ import (
 // Once such a package is released, all its exported names must keep working.
 var newPackages = map[string]string{
 	"blobs/outbound":  "used in blobs, cluster, api and cmd, which share no internal folder",
-	"chaos/testport":  "tests in all layers get their ports from it",
+	"blobs/testport":  "tests in all layers get their ports from it",
 	"meta/field":      "errors in all layers name their fields through it",
 	"meta/health":     "jobs in all layers report their health through it",
 	"meta/healthtest": "used by the tests of jobs in all layers",

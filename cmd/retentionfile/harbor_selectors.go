@@ -6,7 +6,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
-	"github.com/pontoon-registry/pontoon/cmd/internal/doublestar"
+	"github.com/pontoon-registry/pontoon/cmd/internal/harbor/doublestar"
 	"github.com/pontoon-registry/pontoon/cmd/yamlfile"
 	"github.com/pontoon-registry/pontoon/meta/policy"
 )

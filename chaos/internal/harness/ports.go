@@ -3,7 +3,7 @@ package harness
 import (
 	"testing"
 
-	"github.com/pontoon-registry/pontoon/chaos/testport"
+	"github.com/pontoon-registry/pontoon/blobs/testport"
 )
 
 // FreeAddr returns a loopback address that no other test on this machine gets while the test binary runs.

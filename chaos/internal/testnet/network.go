@@ -15,8 +15,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pontoon-registry/pontoon/blobs/testport"
 	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
-	"github.com/pontoon-registry/pontoon/chaos/testport"
 )
 
 const (

@@ -13,8 +13,8 @@ import (
 
 	"filippo.io/age"
 
+	"github.com/pontoon-registry/pontoon/blobs/testport"
 	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
-	"github.com/pontoon-registry/pontoon/chaos/testport"
 )
 
 // backupKeys holds the nodes' key, the key that replaces it by mistake, and the offline key.

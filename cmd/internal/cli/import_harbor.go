@@ -10,7 +10,7 @@ import (
 
 	"github.com/pontoon-registry/pontoon/api/suggest"
 	"github.com/pontoon-registry/pontoon/cmd/internal/harbor"
-	"github.com/pontoon-registry/pontoon/cmd/internal/harborconvert"
+	"github.com/pontoon-registry/pontoon/cmd/internal/harbor/harborconvert"
 	"github.com/pontoon-registry/pontoon/cmd/verb"
 )
 

@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pontoon-registry/pontoon/cmd/internal/harborcompare"
+	"github.com/pontoon-registry/pontoon/cmd/internal/harbor/harborcompare"
 )
 
 // cutOverRig also imports dumps and compares. output collects everything that commands have printed.
@@ -24,7 +24,7 @@ type cutOverRig struct {
 	known []string
 }
 
-const harborKeyFile = "../harbordump/testdata/secretkey"
+const harborKeyFile = "../harbor/harbordump/testdata/secretkey"
 
 func newCutOverRig(t *testing.T, recording string) *cutOverRig {
 	return &cutOverRig{T: t, harborImport: newHarborImportOf(t, recording)}
@@ -63,7 +63,7 @@ func (r *cutOverRig) applyAccess() {
 }
 
 func (r *cutOverRig) dump(name string) string {
-	data, err := os.ReadFile("../harbordump/testdata/" + name + ".sql")
+	data, err := os.ReadFile("../harbor/harbordump/testdata/" + name + ".sql")
 	must(r, err)
 	return r.harbor.Localize(string(data))
 }

@@ -14,8 +14,8 @@ import (
 
 	"github.com/opencontainers/go-digest"
 
-	"github.com/pontoon-registry/pontoon/cmd/internal/harborconvert"
-	"github.com/pontoon-registry/pontoon/cmd/internal/harbortest"
+	"github.com/pontoon-registry/pontoon/cmd/internal/harbor/harborconvert"
+	"github.com/pontoon-registry/pontoon/cmd/internal/harbor/harbortest"
 )
 
 // Requests for the project team in the recording.
@@ -88,7 +88,7 @@ func (h *harborImport) importSecrets(dump string) {
 }
 
 func (h *harborImport) recordedDump() string {
-	dump, err := os.ReadFile("../harbordump/testdata/main.sql")
+	dump, err := os.ReadFile("../harbor/harbordump/testdata/main.sql")
 	must(h.t, err)
 	return string(dump)
 }

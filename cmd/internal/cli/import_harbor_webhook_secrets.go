@@ -6,7 +6,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/pontoon-registry/pontoon/api/suggest"
-	"github.com/pontoon-registry/pontoon/cmd/internal/harborconvert"
+	"github.com/pontoon-registry/pontoon/cmd/internal/harbor/harborconvert"
 )
 
 func newImportHarborWebhookSecrets(a *app) *cobra.Command {

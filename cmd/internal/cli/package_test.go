@@ -73,7 +73,7 @@ func (reg *tenantRegistry) wantPackage(user, line string, texts ...string) {
 func TestPackagesInSBOMsOfSyftAndTrivyAreFoundOnlyInReadableProjects(t *testing.T) {
 	reg := newTenantRegistry(t)
 	read := func(name string) string {
-		content, err := os.ReadFile("../sbom/testdata/" + name)
+		content, err := os.ReadFile("../packages/sbom/testdata/" + name)
 		reg.must(err)
 		return string(content)
 	}

@@ -19,7 +19,7 @@ import (
 	"github.com/rogpeppe/go-internal/testscript"
 
 	"github.com/pontoon-registry/pontoon/blobs/blobstest"
-	"github.com/pontoon-registry/pontoon/chaos/testport"
+	"github.com/pontoon-registry/pontoon/blobs/testport"
 	"github.com/pontoon-registry/pontoon/cmd/config"
 	"github.com/pontoon-registry/pontoon/cmd/demo"
 )

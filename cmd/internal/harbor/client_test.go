@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/pontoon-registry/pontoon/blobs/remote"
-	"github.com/pontoon-registry/pontoon/cmd/internal/harbortest"
+	"github.com/pontoon-registry/pontoon/cmd/internal/harbor/harbortest"
 	"github.com/pontoon-registry/pontoon/meta/policy"
 )
 

@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"github.com/pontoon-registry/pontoon/cmd/internal/harbortest"
+	"github.com/pontoon-registry/pontoon/cmd/internal/harbor/harbortest"
 )
 
 func TestDeletionsBetweenPagesHideNoEntry(t *testing.T) {

@@ -13,7 +13,7 @@ import (
 	"github.com/pontoon-registry/pontoon/blobs/crypt"
 	"github.com/pontoon-registry/pontoon/cluster/backup"
 	"github.com/pontoon-registry/pontoon/cmd/config"
-	"github.com/pontoon-registry/pontoon/cmd/internal/protection"
+	"github.com/pontoon-registry/pontoon/cmd/internal/recovery/verification"
 	"github.com/pontoon-registry/pontoon/meta"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
@@ -27,10 +27,10 @@ type backups struct {
 	keys      crypt.Keys
 	clusterID func() string
 	// verification proves that the backups can be restored. storeInDataDir has an entry for each of storeRoles.stores.
-	verification   protection.Service
+	verification   verification.Service
 	storeInDataDir [2]bool
 	// storeOnDataDisk compares the file systems at startup, so that the status does not wait for a mount.
-	storeOnDataDisk [2]protection.Sharing
+	storeOnDataDisk [2]verification.Sharing
 	// backupLocation.archive has the objects as they are stored, which may be encrypted.
 	backupLocation
 }
@@ -107,7 +107,7 @@ func (b *backups) Request(ctx context.Context, by *metav1.Envelope, hold bool) (
 
 // watchKey reports if the identity file, which a restart or a restore would use, does not decrypt the backups.
 func (b *backups) watchKey(ctx context.Context) error {
-	return protection.WatchKey(ctx, b.archive, b.cfg.BackupEncryption.Keys, b.clusterID)
+	return verification.WatchKey(ctx, b.archive, b.cfg.BackupEncryption.Keys, b.clusterID)
 }
 
 // keyCheckTimeout limits how long a backup location that does not respond delays the request for a snapshot.

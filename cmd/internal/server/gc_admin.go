@@ -10,7 +10,7 @@ import (
 	"github.com/pontoon-registry/pontoon/cluster/gc"
 	"github.com/pontoon-registry/pontoon/cluster/owner"
 	"github.com/pontoon-registry/pontoon/cluster/replica"
-	"github.com/pontoon-registry/pontoon/cmd/internal/succession"
+	"github.com/pontoon-registry/pontoon/cmd/internal/recovery/succession"
 	"github.com/pontoon-registry/pontoon/meta"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"

@@ -3,7 +3,7 @@ package server
 import (
 	"net/http"
 
-	"github.com/pontoon-registry/pontoon/cmd/internal/harborcompat"
+	"github.com/pontoon-registry/pontoon/cmd/internal/harbor/harborcompat"
 )
 
 // newHarborAPI returns the handler of the Harbor-compatible API. It shares the counters of the registry API's rate limit.

@@ -17,7 +17,7 @@ import (
 
 	"github.com/pontoon-registry/pontoon/api/console"
 	"github.com/pontoon-registry/pontoon/api/words"
-	"github.com/pontoon-registry/pontoon/cmd/internal/memnet"
+	"github.com/pontoon-registry/pontoon/cmd/internal/testsupport/memnet"
 	"github.com/pontoon-registry/pontoon/meta/health"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 )

@@ -6,7 +6,7 @@ import (
 
 	"github.com/pontoon-registry/pontoon/api/metrics"
 	"github.com/pontoon-registry/pontoon/blobs"
-	"github.com/pontoon-registry/pontoon/cmd/internal/pkgindex"
+	"github.com/pontoon-registry/pontoon/cmd/internal/packages/pkgindex"
 )
 
 // openPackages creates the package index. It bypasses the layer cache, because it reads each document once.

@@ -9,8 +9,8 @@ import (
 	"github.com/pontoon-registry/pontoon/api"
 	"github.com/pontoon-registry/pontoon/blobs"
 	"github.com/pontoon-registry/pontoon/cluster"
-	"github.com/pontoon-registry/pontoon/cmd/internal/outdated"
-	"github.com/pontoon-registry/pontoon/cmd/internal/succession"
+	"github.com/pontoon-registry/pontoon/cmd/internal/recovery/outdated"
+	"github.com/pontoon-registry/pontoon/cmd/internal/recovery/succession"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 

@@ -20,9 +20,9 @@ import (
 	"github.com/pontoon-registry/pontoon/cluster/replica"
 	"github.com/pontoon-registry/pontoon/cluster/transport"
 	"github.com/pontoon-registry/pontoon/cmd/config"
-	"github.com/pontoon-registry/pontoon/cmd/internal/outdated"
-	"github.com/pontoon-registry/pontoon/cmd/internal/protection"
-	"github.com/pontoon-registry/pontoon/cmd/internal/succession"
+	"github.com/pontoon-registry/pontoon/cmd/internal/recovery/outdated"
+	"github.com/pontoon-registry/pontoon/cmd/internal/recovery/succession"
+	"github.com/pontoon-registry/pontoon/cmd/internal/recovery/verification"
 	"github.com/pontoon-registry/pontoon/meta"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 	checkupv1 "github.com/pontoon-registry/pontoon/proto/pontoon/checkup/v1"
@@ -39,7 +39,7 @@ const (
 // openProtection registers the job that verifies backups and stores, and the service through which other nodes read its results.
 func (r *registry) openProtection() error {
 	r.backup.storeInDataDir = [2]bool{r.inDataDir(r.storeConfig(0)), r.hasReplica() && r.inDataDir(r.storeConfig(1))}
-	r.backup.storeOnDataDisk = [2]protection.Sharing{r.onDataDisk(r.storeConfig(0)), r.onDataDisk(r.storeConfig(1))}
+	r.backup.storeOnDataDisk = [2]verification.Sharing{r.onDataDisk(r.storeConfig(0)), r.onDataDisk(r.storeConfig(1))}
 	host := r.node.Transport()
 	r.backup.verification.Leader = func() (grpc.ClientConnInterface, error) {
 		leader := r.node.LeaderID()
@@ -54,7 +54,7 @@ func (r *registry) openProtection() error {
 	addLeaderJob(r.node, "verification", r.roles.restarting(r.runVerification))
 	if r.backupDirectory() != "" && host != nil {
 		r.addNodeJob(untilShutdown, "backup-directory", func(ctx context.Context) error {
-			return protection.WatchDirectory(ctx, r.node, r.backup.archive)
+			return verification.WatchDirectory(ctx, r.node, r.backup.archive)
 		})
 	}
 	return os.RemoveAll(filepath.Join(r.cfg.Cluster.DataDir, verificationScratch)) // A crash may have left it.
@@ -67,9 +67,9 @@ func (r *registry) runVerification(ctx context.Context, a roleAssignment) (err e
 	return err
 }
 
-func (r *registry) verificationConfig(ctx context.Context, a roleAssignment) protection.Config {
+func (r *registry) verificationConfig(ctx context.Context, a roleAssignment) verification.Config {
 	settings := r.cfg.Backup.Verify
-	c := protection.Config{
+	c := verification.Config{
 		Ledger:    r.node, // not r.ledger: polling must not consume injected faults
 		Scheduled: settings.Enabled, Interval: settings.Interval, Layers: int(settings.Layers), Bytes: settings.Bytes,
 		BytesPerSecond: r.cfg.Scrub.Bandwidth, MayScrub: !r.scrubSchedule().Off,
@@ -129,15 +129,15 @@ func (r *registry) backupDirectory() string {
 	return r.cfg.Backup.Directory
 }
 
-func (r *registry) primarySite(a roleAssignment) *protection.Site {
+func (r *registry) primarySite(a roleAssignment) *verification.Site {
 	s, backups := r.roles.stores[a.primary], r.cfg.BackupLocation()
 	if backupsFollowLayers(r.cfg) {
 		backups = r.storeConfig(a.primary)
 	}
-	return &protection.Site{
+	return &verification.Site{
 		Location: s.location + ", " + backups.Place(), Archive: r.backup.archive, Owns: r.gc.checkOwner, Lag: r.backupLag,
 		InDataDir: r.backup.storeInDataDir[a.primary] || r.inDataDir(backups), Directory: r.backupDirectory(),
-		Inspect: func(ctx context.Context) (protection.Placement, error) { return r.inspectPrimary(ctx, a.primary) },
+		Inspect: func(ctx context.Context) (verification.Placement, error) { return r.inspectPrimary(ctx, a.primary) },
 		Source: func(name string) (blobs.Source, error) {
 			if name == s.name {
 				return s.blobs, nil
@@ -161,9 +161,9 @@ func (r *registry) archivedLog() (backup.Archived, error) {
 	case r.storeIdentity.Right() != nil, r.isPrimaryGone():
 		return archived, errors.New(r.primaryName() + " is missing, has lost data or is the wrong one")
 	case r.roles.incomplete.Load():
-		return archived, fmt.Errorf("%w: the stores are being swapped", protection.ErrPending)
+		return archived, fmt.Errorf("%w: the stores are being swapped", verification.ErrPending)
 	case r.cfg.Backup.Log && archived.Time.IsZero():
-		return archived, cmp.Or(r.checkBackupsRun(), protection.ErrPending)
+		return archived, cmp.Or(r.checkBackupsRun(), verification.ErrPending)
 	}
 	return archived, nil
 }
@@ -205,21 +205,21 @@ func (r *registry) backupLag(ctx context.Context) (time.Duration, error) {
 	return time.Since(archived.Time), nil
 }
 
-func (r *registry) replicaSite(a roleAssignment) *protection.Site {
+func (r *registry) replicaSite(a roleAssignment) *verification.Site {
 	s, replication := r.roles.stores[1-a.primary], r.replicas[a.primary]
-	errIncomplete := fmt.Errorf("%w: the replica is being filled", protection.ErrPending)
+	errIncomplete := fmt.Errorf("%w: the replica is being filled", verification.ErrPending)
 	errFailing := errors.New("replication is failing")
-	return &protection.Site{
+	return &verification.Site{
 		Location: s.location, Archive: s.archive, InDataDir: r.backup.storeInDataDir[1-a.primary],
 		Source:  func(string) (blobs.Source, error) { return s.blobs, nil },
-		Inspect: func(ctx context.Context) (protection.Placement, error) { return r.inspectReplica(ctx, a.primary) },
+		Inspect: func(ctx context.Context) (verification.Placement, error) { return r.inspectReplica(ctx, a.primary) },
 		Owns: func(ctx context.Context) error {
 			_, err := r.readOwnReplicaMarker(ctx, s)
 			return err
 		},
 		Open: func(ctx context.Context) (uint64, error) {
 			if r.backup.job.Archived().Time.IsZero() && !r.isPrimaryGone() { // This node may have the wrong key, or an outdated state.
-				return 0, cmp.Or(r.checkBackupsRun(), protection.ErrPending)
+				return 0, cmp.Or(r.checkBackupsRun(), verification.ErrPending)
 			}
 			if replication.LastStatus(ctx).Complete.Index == 0 || r.roles.incomplete.Load() {
 				return 0, errIncomplete
@@ -264,25 +264,25 @@ func (r *registry) readOwnReplicaMarker(ctx context.Context, s *store) (replica.
 }
 
 // addMemberLosses completes the leader's results in s with the state of the members.
-func (r *registry) addMemberLosses(s *adminv1.GetStatusResponse, regions protection.Regions) {
+func (r *registry) addMemberLosses(s *adminv1.GetStatusResponse, regions verification.Regions) {
 	s.Regions = regions.ListRegionsResponse
-	tolerance := protection.ApplyJobs(s, r.backupDirectory() != "")
+	tolerance := verification.ApplyJobs(s, r.backupDirectory() != "")
 	p, members := s.GetProtection(), s.GetMembers()
 	primary := r.roles.state.Load().primary
 	sharedStore := !r.backup.storeInDataDir[primary]
 	switch {
 	case !sharedStore:
-		protection.AddNodeLoss(p, members, tolerance, protection.Shared)
+		verification.AddNodeLoss(p, members, tolerance, verification.Shared)
 	case regions.Added: // The other regions have the layers.
-		protection.AddNodeLoss(p, members, tolerance, protection.Separate)
+		verification.AddNodeLoss(p, members, tolerance, verification.Separate)
 	default:
-		protection.AddNodeLoss(p, members, tolerance, r.backup.storeOnDataDisk[primary])
+		verification.AddNodeLoss(p, members, tolerance, r.backup.storeOnDataDisk[primary])
 	}
 	if regions.Added {
 		regions.AddLosses(p, members, r.cfg.Backup.OwnLocation())
 		return
 	}
-	protection.AddRegionLoss(p, members, sharedStore)
+	verification.AddRegionLoss(p, members, sharedStore)
 }
 
 // VerifyProtection implements admin.Protection.

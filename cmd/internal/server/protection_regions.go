@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/pontoon-registry/pontoon/blobs"
-	"github.com/pontoon-registry/pontoon/cmd/internal/protection"
+	"github.com/pontoon-registry/pontoon/cmd/internal/recovery/verification"
 	"github.com/pontoon-registry/pontoon/meta"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
@@ -24,7 +24,7 @@ func (r *registry) regionLocations(ctx context.Context) map[string]string {
 }
 
 // addRegionSites adds the regional stores to a verification. Layers and backups are separate sites, because different jobs copy them.
-func (r *registry) addRegionSites(c *protection.Config, locations map[string]string) {
+func (r *registry) addRegionSites(c *verification.Config, locations map[string]string) {
 	for _, region := range slices.Sorted(maps.Keys(locations)) {
 		c.Regions = append(c.Regions, r.regionLayers(region, locations[region]))
 		if c.Primary != nil && backupsFollowLayers(r.cfg) && r.regionStores[region] != nil {
@@ -45,15 +45,15 @@ func (r *registry) checkRegionUsable(ctx context.Context, region string) error {
 	return nil
 }
 
-func (r *registry) regionLayers(region, location string) *protection.Site {
+func (r *registry) regionLayers(region, location string) *verification.Site {
 	s := r.regionStores[region] // If it is nil, Open fails.
-	return &protection.Site{
+	return &verification.Site{
 		Region: region, Location: location,
 		Source: func(string) (blobs.Source, error) { return s.blobs, nil },
 		Skips: func(v *meta.View, blob *metav1.Blob) bool {
 			return blob.GetStore() != r.store.name || !v.RegionStores().Has(blob, region)
 		},
-		Inspect: func(ctx context.Context) (protection.Placement, error) { return r.inspectRegion(ctx, region) },
+		Inspect: func(ctx context.Context) (verification.Placement, error) { return r.inspectRegion(ctx, region) },
 		Open:    func(ctx context.Context) (uint64, error) { return 0, r.checkRegionUsable(ctx, region) },
 		Lag: func(ctx context.Context) (time.Duration, error) {
 			return 0, cmp.Or(r.checkRegionUsable(ctx, region), r.checkScrubReads(ctx))
@@ -61,14 +61,14 @@ func (r *registry) regionLayers(region, location string) *protection.Site {
 	}
 }
 
-func (r *registry) regionBackups(region, location string) *protection.Site {
-	return &protection.Site{
+func (r *registry) regionBackups(region, location string) *verification.Site {
+	return &verification.Site{
 		Region: region, Location: location, Archive: r.regionStores[region].archive, Owns: r.gc.regionMarks[region].owns,
 		Lag: func(context.Context) (time.Duration, error) { return 0, nil },
 		Open: func(ctx context.Context) (uint64, error) {
 			archived, err := r.archivedLog()
 			if err == nil && r.isCopyingBackups(ctx) {
-				err = fmt.Errorf("%w: backups are being copied between the regions", protection.ErrPending)
+				err = fmt.Errorf("%w: backups are being copied between the regions", verification.ErrPending)
 			}
 			return archived.Head, cmp.Or(r.checkRegionUsable(ctx, region), r.pause().CheckBackups(), err)
 		},

@@ -10,14 +10,14 @@ import (
 	"github.com/pontoon-registry/pontoon/cluster/owner"
 	"github.com/pontoon-registry/pontoon/cmd/config"
 	"github.com/pontoon-registry/pontoon/cmd/internal/bucket"
-	"github.com/pontoon-registry/pontoon/cmd/internal/protection"
+	"github.com/pontoon-registry/pontoon/cmd/internal/recovery/verification"
 )
 
 // checkRules returns an error if a rule of b will delete layers or backups, or make them unreadable. b is nil for a directory.
 // It returns p with RulesUnread set if the rules are unknown. ignored names the findings that do not apply.
 func (r *registry) checkRules(
-	ctx context.Context, b *bucket.Bucket, p protection.Placement, ignored ...string,
-) (_ protection.Placement, err error) {
+	ctx context.Context, b *bucket.Bucket, p verification.Placement, ignored ...string,
+) (_ verification.Placement, err error) {
 	if b == nil {
 		return p, nil
 	}
@@ -33,7 +33,7 @@ func (r *registry) checkRules(
 }
 
 // inspectPrimary implements Site.Inspect for the primary store, which has the index i, the imported stores and the backups.
-func (r *registry) inspectPrimary(ctx context.Context, i int) (p protection.Placement, err error) {
+func (r *registry) inspectPrimary(ctx context.Context, i int) (p verification.Placement, err error) {
 	p.OnDataDisk = r.onDataDisk(r.storeConfig(i))
 	if len(r.regionalStores(ctx)) == 0 {
 		p, err = r.checkRules(ctx, r.roles.stores[i].bucket, p)
@@ -54,7 +54,9 @@ func (r *registry) inspectPrimary(ctx context.Context, i int) (p protection.Plac
 }
 
 // inspectImported adds an imported store to p. Only the rules that match its layers count.
-func (r *registry) inspectImported(ctx context.Context, old config.OldStoreConfig, p protection.Placement) (protection.Placement, error) {
+func (r *registry) inspectImported(
+	ctx context.Context, old config.OldStoreConfig, p verification.Placement,
+) (verification.Placement, error) {
 	p.OnDataDisk = max(p.OnDataDisk, r.onDataDisk(old.Storage))
 	if old.Own || !old.Storage.IsBucket() { // The cluster's own bucket has its own check.
 		return p, nil
@@ -68,7 +70,7 @@ func (r *registry) inspectImported(ctx context.Context, old config.OldStoreConfi
 }
 
 // inspectReplica implements Site.Inspect for the replica of the store with the index i.
-func (r *registry) inspectReplica(ctx context.Context, i int) (p protection.Placement, err error) {
+func (r *registry) inspectReplica(ctx context.Context, i int) (p verification.Placement, err error) {
 	own := r.storeConfig(1 - i)
 	p.OnDataDisk = r.onDataDisk(own)
 	p.WithOtherStore, err = r.sharesStorage(ctx, own, r.storeConfig(i))
@@ -80,7 +82,7 @@ func (r *registry) inspectReplica(ctx context.Context, i int) (p protection.Plac
 }
 
 // inspectRegion implements Site.Inspect for a regional store.
-func (r *registry) inspectRegion(ctx context.Context, region string) (p protection.Placement, err error) {
+func (r *registry) inspectRegion(ctx context.Context, region string) (p verification.Placement, err error) {
 	p.WithOtherStore, err = r.regionSharesStorage(ctx, region)
 	p.RulesUnread = r.comparisonFailed(ctx, err)
 	return r.checkRules(ctx, r.regionStores[region].bucket, p)
@@ -95,7 +97,7 @@ func (r *registry) comparisonFailed(ctx context.Context, err error) bool {
 }
 
 // regionSharesStorage returns whether a region's store is in the bucket or file system of another.
-func (r *registry) regionSharesStorage(ctx context.Context, region string) (worst protection.Sharing, _ error) {
+func (r *registry) regionSharesStorage(ctx context.Context, region string) (worst verification.Sharing, _ error) {
 	own, _ := r.cfg.Region(region)
 	for _, s := range r.regionalStores(ctx) {
 		other, configured := r.cfg.Region(s.Region)
@@ -104,7 +106,7 @@ func (r *registry) regionSharesStorage(ctx context.Context, region string) (wors
 		}
 		sharing, err := r.sharesStorage(ctx, own.Storage, other.Storage)
 		worst = max(worst, sharing)
-		if worst == protection.Shared || err != nil {
+		if worst == verification.Shared || err != nil {
 			return worst, err
 		}
 	}
@@ -112,52 +114,52 @@ func (r *registry) regionSharesStorage(ctx context.Context, region string) (wors
 }
 
 // onDataDisk returns whether c is on the file system of the data directory.
-func (r *registry) onDataDisk(c config.StorageConfig) protection.Sharing {
+func (r *registry) onDataDisk(c config.StorageConfig) verification.Sharing {
 	return r.compareFileSystems(c, r.cfg.Cluster.DataDir)
 }
 
 // compareFileSystems returns whether c is on the file system of dir. One network mount can span several volumes of a server, so only
 // the operator can decide that for a directory that is declared as shared.
-func (r *registry) compareFileSystems(c config.StorageConfig, dir string) protection.Sharing {
+func (r *registry) compareFileSystems(c config.StorageConfig, dir string) verification.Sharing {
 	switch {
 	case !c.SameFileSystem(dir):
-		return protection.Separate
+		return verification.Separate
 	case !c.Filesystem.Shared:
-		return protection.Shared
+		return verification.Shared
 	case r.cfg.Backup.Verify.SeparateDisks:
-		return protection.Separate
+		return verification.Separate
 	}
-	return protection.MaybeShared
+	return verification.MaybeShared
 }
 
 // compareLocations returns whether c is in the bucket or file system of other. It sends no request.
-func (r *registry) compareLocations(c, other config.StorageConfig) protection.Sharing {
+func (r *registry) compareLocations(c, other config.StorageConfig) verification.Sharing {
 	switch {
 	case !other.IsBucket():
 		return r.compareFileSystems(c, other.Filesystem.RootDirectory)
 	case c.SameBucket(other):
-		return protection.Shared
+		return verification.Shared
 	}
-	return protection.Separate
+	return verification.Separate
 }
 
 // sharesStorage is compareLocations for a store other that has the cluster's ownership marker. It also recognizes a second endpoint.
-func (r *registry) sharesStorage(ctx context.Context, c, other config.StorageConfig) (protection.Sharing, error) {
+func (r *registry) sharesStorage(ctx context.Context, c, other config.StorageConfig) (verification.Sharing, error) {
 	alias, possible := c.AliasOf(other)
-	if sharing := r.compareLocations(c, other); sharing != protection.Separate || !possible {
+	if sharing := r.compareLocations(c, other); sharing != verification.Separate || !possible {
 		return sharing, nil
 	}
 	b, err := bucket.Open(ctx, alias.ForBucket())
 	if err != nil {
-		return protection.Separate, err
+		return verification.Separate, err
 	}
 	defer func() { _ = b.Close() }() // Nothing was written.
 	err = owner.MarkIn(b.Driver, r.log).Holds(ctx, r.node.ClusterID())
 	switch {
 	case err == nil:
-		return protection.Shared, nil
+		return verification.Shared, nil
 	case errors.Is(err, blobs.ErrUnavailable):
-		return protection.Separate, err
+		return verification.Separate, err
 	}
-	return protection.Separate, context.Cause(ctx)
+	return verification.Separate, context.Cause(ctx)
 }

@@ -17,7 +17,7 @@ import (
 	"github.com/pontoon-registry/pontoon/blobs/s3"
 	"github.com/pontoon-registry/pontoon/cmd/config"
 	"github.com/pontoon-registry/pontoon/cmd/internal/bucket"
-	"github.com/pontoon-registry/pontoon/cmd/internal/protection"
+	"github.com/pontoon-registry/pontoon/cmd/internal/recovery/verification"
 	"github.com/pontoon-registry/pontoon/meta"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
@@ -99,7 +99,7 @@ func TestTheRulesOfAnImportedBucketCountIfTheyMatchItsLayers(t *testing.T) {
 		c := parseConfig(t, "version: 0.1\nstores: [{name: old, s3: {bucket: old, rootdirectory: /root, region: us-east-1, "+
 			"accesskey: a, secretkey: b, forcepathstyle: true, regionendpoint: '"+server.URL+"'}}]")
 		r := &registry{cfg: c.Config}
-		p, err := r.inspectImported(t.Context(), c.Stores[0], protection.Placement{})
+		p, err := r.inspectImported(t.Context(), c.Stores[0], verification.Placement{})
 		if (err != nil) != wantProblem || p.RulesUnread {
 			t.Errorf("prefix %q: got %+v, %v", prefix, p, err)
 		}
@@ -163,7 +163,7 @@ func TestRulesThatCannotBeReadAreNeitherGoodNorBad(t *testing.T) {
 		for driver, want := range map[inspectedDriver]bool{
 			{err: blobs.ErrUnavailable}: true, {finding: s3.Finding{RulesUnread: true}}: true, {finding: s3.Finding{Name: "unread"}}: false,
 		} {
-			p, err := r.checkRules(t.Context(), &bucket.Bucket{Driver: driver}, protection.Placement{})
+			p, err := r.checkRules(t.Context(), &bucket.Bucket{Driver: driver}, verification.Placement{})
 			if err != nil || p.RulesUnread != want {
 				t.Errorf("%+v: got %+v, %v", driver, p, err)
 			}

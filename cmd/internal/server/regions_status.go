@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/pontoon-registry/pontoon/api/metrics"
-	"github.com/pontoon-registry/pontoon/cmd/internal/protection"
+	"github.com/pontoon-registry/pontoon/cmd/internal/recovery/verification"
 	"github.com/pontoon-registry/pontoon/meta"
 	"github.com/pontoon-registry/pontoon/meta/health"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
@@ -39,8 +39,8 @@ func (r *registry) openRegionStatus(context.Context) error {
 }
 
 // readRegions reports on the regional stores from the local state and the last probes. It sends no request.
-func (r *registry) readRegions(ctx context.Context) (report protection.Regions, err error) {
-	errs, configured := map[string]error{}, map[string]protection.ConfiguredStore{}
+func (r *registry) readRegions(ctx context.Context) (report verification.Regions, err error) {
+	errs, configured := map[string]error{}, map[string]verification.ConfiguredStore{}
 	if r.regions != nil {
 		for _, s := range r.regions.Stores(ctx) {
 			errs[s.Region] = cmp.Or(s.Err, s.WriteErr)
@@ -49,10 +49,10 @@ func (r *registry) readRegions(ctx context.Context) (report protection.Regions, 
 	for _, c := range r.cfg.Regions {
 		live, hasMembers := regionPeers{r.node}.Nodes(c.Name)
 		down := hasMembers && len(live) == 0 && c.Name != r.cfg.Cluster.Region
-		configured[c.Name] = protection.ConfiguredStore{Location: c.Storage.Place(), Err: errs[c.Name], NodesDown: down}
+		configured[c.Name] = verification.ConfiguredStore{Location: c.Storage.Place(), Err: errs[c.Name], NodesDown: down}
 	}
 	err = r.node.View(ctx, meta.Read{Local: true}, func(v *meta.View) (err error) {
-		report, err = protection.ReadRegions(v, configured, time.Now())
+		report, err = verification.ReadRegions(v, configured, time.Now())
 		return err
 	})
 	return report, err

@@ -35,7 +35,7 @@ import (
 	"github.com/pontoon-registry/pontoon/cmd/internal/doctor"
 	"github.com/pontoon-registry/pontoon/cmd/internal/p2p/agentapi"
 	"github.com/pontoon-registry/pontoon/cmd/internal/p2p/fleet"
-	"github.com/pontoon-registry/pontoon/cmd/internal/pkgindex"
+	"github.com/pontoon-registry/pontoon/cmd/internal/packages/pkgindex"
 	"github.com/pontoon-registry/pontoon/cmd/internal/seal"
 	"github.com/pontoon-registry/pontoon/cmd/internal/userkeys"
 	"github.com/pontoon-registry/pontoon/meta"

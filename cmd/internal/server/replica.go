@@ -12,7 +12,7 @@ import (
 	"github.com/pontoon-registry/pontoon/api/words"
 	"github.com/pontoon-registry/pontoon/blobs"
 	"github.com/pontoon-registry/pontoon/cluster/replica"
-	"github.com/pontoon-registry/pontoon/cmd/internal/succession"
+	"github.com/pontoon-registry/pontoon/cmd/internal/recovery/succession"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 )
 

@@ -12,7 +12,7 @@ import (
 	"testing"
 
 	"github.com/pontoon-registry/pontoon/blobs/s3"
-	"github.com/pontoon-registry/pontoon/chaos/testport"
+	"github.com/pontoon-registry/pontoon/blobs/testport"
 	"github.com/pontoon-registry/pontoon/cmd/config"
 )
 

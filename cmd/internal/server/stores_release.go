@@ -16,7 +16,7 @@ import (
 	"github.com/pontoon-registry/pontoon/cmd/config"
 	"github.com/pontoon-registry/pontoon/cmd/internal/bucket"
 	"github.com/pontoon-registry/pontoon/cmd/internal/jobs"
-	"github.com/pontoon-registry/pontoon/cmd/internal/protection"
+	"github.com/pontoon-registry/pontoon/cmd/internal/recovery/verification"
 	"github.com/pontoon-registry/pontoon/meta"
 	"github.com/pontoon-registry/pontoon/meta/units"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
@@ -71,13 +71,13 @@ func (r *registry) hasBadLayers(ctx context.Context, s listedStore) bool {
 	case roleRegional:
 		return r.regionHasBadLayers(ctx, s.region)
 	case roleReplica:
-		return protection.HasBadLayers(ctx, r.node, jobs.Replica)
+		return verification.HasBadLayers(ctx, r.node, jobs.Replica)
 	}
-	return protection.HasBadLayers(ctx, r.node, jobs.Store)
+	return verification.HasBadLayers(ctx, r.node, jobs.Store)
 }
 
 func (r *registry) regionHasBadLayers(ctx context.Context, region string) bool {
-	return protection.HasBadLayers(ctx, r.node, jobs.Region+region)
+	return verification.HasBadLayers(ctx, r.node, jobs.Region+region)
 }
 
 // OnlyInRegion implements admin.Inventory.
@@ -94,7 +94,7 @@ func (r *registry) OnlyInRegion(ctx context.Context, region string, visit func(m
 	if own, _ := r.cfg.Region(region); own.Storage.IsBucket() && r.CanReadRegion(ctx, region) {
 		if sharing, err := r.regionSharesStorage(ctx, region); err != nil {
 			warnings = append(warnings, "the store of another region may be in the same bucket: "+err.Error())
-		} else if sharing == protection.Shared {
+		} else if sharing == verification.Shared {
 			warnings = append(warnings, "the store of another region is in the same bucket: do NOT delete the bucket")
 		}
 	}

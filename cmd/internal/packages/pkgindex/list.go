@@ -1,0 +1,156 @@
+package pkgindex
+
+import (
+	"cmp"
+	"context"
+	"encoding/base64"
+	"slices"
+	"strings"
+
+	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/pontoon-registry/pontoon/cmd/internal/packages/sbom"
+	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/pkgquery"
+	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
+)
+
+// List returns a page of at most size packages of the image d, and all its documents. It does not check permissions.
+func (x *Index) List(
+	ctx context.Context, v *meta.View, d meta.Digest, req *adminv1.ListPackagesRequest, size int,
+) (*adminv1.ListPackagesResponse, error) {
+	token, err := base64.RawURLEncoding.DecodeString(req.GetPageToken())
+	after := decodePackage(string(token))
+	if err != nil || (len(token) > 0 && encodePackage(after) != string(token)) {
+		return nil, invalidToken(req.GetPageToken())
+	}
+	platforms, err := v.Platforms(req.GetRepository(), d)
+	if err := cmp.Or(err, refusal(pkgquery.CheckText("search", req.GetSearch()))); err != nil {
+		return nil, err
+	}
+	out, text := &adminv1.ListPackagesResponse{Digest: d.String()}, strings.ToLower(strings.TrimSpace(req.GetSearch()))
+	state, err := x.read(ctx, v, func(r *reader) error {
+		var ids idSet
+		for _, platform := range platforms {
+			documents, err := r.documentsOf(v, meta.ManifestName{Repository: req.GetRepository(), Digest: platform}, &ids)
+			if err := cmp.Or(err, ctx.Err()); err != nil {
+				return err
+			}
+			out.Documents = append(out.Documents, documents...)
+		}
+		if !slices.ContainsFunc(out.GetDocuments(), func(d *adminv1.PackageDocument) bool { return d.GetSource() != "" }) {
+			out.Documents = nil // no platform has a list
+		}
+		packages, more := r.firstPackages(ids, size, func(p sbom.Package) bool {
+			return sbom.Compare(p, after) > 0 && strings.Contains(strings.ToLower(p.Name+"\n"+p.Source+"\n"+p.PURL+"\n"+p.License), text)
+		})
+		out.Packages = messagesOf(packages)
+		if more {
+			out.NextPageToken = base64.RawURLEncoding.EncodeToString([]byte(encodePackage(packages[size-1])))
+		}
+		out.Indexing = r.err != nil || slices.ContainsFunc(out.GetDocuments(), (*adminv1.PackageDocument).GetPending)
+		return nil
+	})
+	if out.GetIndexing() {
+		out.Problem = state.problem
+		if !state.indexing {
+			out.Problem = problemStore
+		}
+	}
+	return out, err
+}
+
+// documentsOf describes the sources of a single-platform image, and adds their packages to ids. An image without a list gets
+// an entry with only a problem, so that the packages of its report or of other platforms do not look complete.
+func (r *reader) documentsOf(v *meta.View, image meta.ManifestName, ids *idSet) (out []*adminv1.PackageDocument, _ error) {
+	platform := v.DescribeImage(image.Repository, image.Digest).Platform
+	sources, err := sourcesOf(v, image)
+	if sources.isImage && len(sources.all) == 0 {
+		problem := "the platform " + cmp.Or(platform, image.Digest.String()) + " has no package list"
+		out = append(out, &adminv1.PackageDocument{Image: image.Digest.String(), Platform: platform, Problem: problem})
+	}
+	isComplete := slices.ContainsFunc(sources.all, func(s meta.PackageSource) bool { return r.document(s).extent == sbom.Complete })
+	for _, source := range r.withReport(sources).all {
+		d := r.document(source)
+		r.eachPackage(d.id, ids.add)
+		digest, omission := "", "a scan report names only the vulnerable packages"
+		if source.Place != placeReport {
+			digest, omission = source.Digest.String(), omissions[d.extent]
+			if d.id == 0 && source.Blob == nil {
+				d.problem = cmp.Or(d.problem, "the document is missing from the store: push it again, or scan the image again")
+			}
+		}
+		if isComplete || d.id == 0 || d.problem != "" {
+			omission = ""
+		}
+		out = append(out, &adminv1.PackageDocument{
+			Digest: digest, Size: source.Blob.GetSize(), MediaType: source.MediaType, Source: source.Place,
+			Format: d.format, Image: image.Digest.String(), Platform: platform, Packages: int32(d.packages), Omission: omission,
+			Problem: d.problem, Pending: d.id == 0 && d.problem == "", FileName: fileName(source, d.format),
+		})
+	}
+	return out, err
+}
+
+var omissions = map[sbom.Extent]string{
+	sbom.NoContents:     "the document does not list the contents of the image: attach an SBOM of the image, or scan it with Trivy",
+	sbom.WithoutBase:    "the document may lack the packages of the base image: attach an SBOM of the whole image",
+	sbom.WithoutSources: "the list names no source packages: scan the image again, or attach an SBOM from Syft or Trivy",
+}
+
+// fileName returns "" for a source that cannot be downloaded.
+func fileName(source meta.PackageSource, format string) string {
+	if source.Blob == nil {
+		return ""
+	}
+	_, digits, _ := strings.Cut(source.Digest.String(), ":")
+	name := "sbom-" + digits[:12] + map[string]string{"spdx": ".spdx", "cyclonedx": ".cdx"}[format]
+	switch {
+	case source.MediaType == "text/spdx":
+		return name
+	case strings.Contains(source.MediaType, "xml"):
+		return name + ".xml"
+	}
+	return name + ".json"
+}
+
+// firstPackages returns the first n packages by name among those that keep accepts, and whether there are more.
+func (r *reader) firstPackages(ids idSet, n int, keep func(sbom.Package) bool) (first []sbom.Package, more bool) {
+	r.readPackages(ids, func(p sbom.Package) {
+		if keep(p) {
+			i, _ := slices.BinarySearchFunc(first, p, sbom.Compare)
+			first = slices.Insert(first, i, p)
+		}
+		if len(first) > n {
+			first, more = first[:n], true
+		}
+	})
+	return first, more
+}
+
+func (r *reader) readPackages(ids idSet, fn func(sbom.Package)) {
+	r.iterate([]byte{rowPackage}, func(it *pebble.Iterator) {
+		for id := range ids.all() {
+			if !it.SeekGE(idKey(rowPackage, id)) {
+				return
+			}
+			fn(decodePackage(string(it.Value())))
+		}
+	})
+}
+
+// messagesOf converts sorted packages. It omits a package if the next one only adds details.
+func messagesOf(packages []sbom.Package) (out []*adminv1.Package) {
+	for i, p := range packages {
+		if i+1 == len(packages) || !addsDetails(packages[i+1], p) {
+			out = append(out, &adminv1.Package{Name: p.Name, Version: p.Version, Purl: p.PURL, License: p.License, Source: p.Source})
+		}
+	}
+	return out
+}
+
+func addsDetails(next, p sbom.Package) bool {
+	keeps := func(next, text string) bool { return text == "" || text == next }
+	return next.Name == p.Name && next.Version == p.Version &&
+		keeps(next.PURL, p.PURL) && keeps(next.License, p.License) && keeps(next.Source, p.Source)
+}

@@ -1,0 +1,123 @@
+package outdated
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/pontoon-registry/pontoon/blobs"
+	"github.com/pontoon-registry/pontoon/cluster/backup"
+	"github.com/pontoon-registry/pontoon/cmd/internal/recovery/succession"
+)
+
+const (
+	// headPrefix starts the names of heads, which are CLUSTER/WRITER-NUMBER.json. It must never change.
+	headPrefix = "pontoon-head/"
+	// maxWriters limits the processes that have a head in one location. None can be skipped, because each may be another copy.
+	maxWriters = 100_000
+	// maxOlderHeads limits the replaced heads that a listing returns, and so the retries in a location that rejects deletions.
+	maxOlderHeads = 10
+	// headAttempts limits the listings that are repeated because a head was replaced before it could be read.
+	headAttempts = 3
+)
+
+// head describes the history of one copy of a cluster. It is stored as JSON, so fields may only be added.
+type head struct {
+	succession.History
+	Incarnation uint64 `json:"incarnation"`
+	Life        string `json:"life,omitempty"`
+	// Entry is the backup.EntryHash of the last entry, for readers without timelines.
+	Entry string `json:"entry,omitempty"`
+	// Owned is true if the store's marker has ever named this incarnation.
+	Owned bool `json:"owned,omitempty"`
+	// Witnessed is the successor that took the store while the cluster was reading it.
+	Witnessed string    `json:"witnessed,omitempty"`
+	Written   time.Time `json:"written"`
+}
+
+func (h head) position() backup.Position {
+	return backup.Position{Incarnation: h.Incarnation, Life: h.Life, Index: h.Last.Index, Entry: h.Entry, WallTime: h.Last.Time}
+}
+
+// validUntil returns the wall time up to which the writer would have reported a change in another head. Without timelines, the
+// cluster may have returned to a release without heads.
+func (h head) validUntil() int64 {
+	if len(h.Timelines) == 0 {
+		return h.Last.Time + int64(slowInterval)
+	}
+	return h.Last.Time + int64(2*idleInterval)
+}
+
+func headName(clusterID, writer string, number uint64) string {
+	return fmt.Sprintf("%s%s/%s-%012d.json", headPrefix, clusterID, writer, number)
+}
+
+// listHeads returns the name of each writer's newest head, and the names of the oldest replaced heads, whose locks end first.
+func listHeads(ctx context.Context, archive blobs.Archive, clusterID string) (newest, older []string, err error) {
+	prefix, byWriter := headPrefix+clusterID+"/", map[string]blobs.Object{}
+	var replaced []blobs.Object
+	for o, err := range archive.List(ctx, prefix, "") {
+		if err != nil {
+			return nil, nil, fmt.Errorf("list %s: %w", prefix, err)
+		}
+		if len(byWriter) > maxWriters {
+			return nil, nil, fmt.Errorf("%s has objects of more than %d processes: allow Pontoon to delete them", prefix, maxWriters)
+		}
+		writer, _, _ := strings.Cut(strings.TrimPrefix(o.Key, prefix), "-")
+		if before, found := byWriter[writer]; found {
+			replaced = append(replaced, before)
+			slices.SortStableFunc(replaced, func(a, b blobs.Object) int { return a.Modified.Compare(b.Modified) })
+			replaced = replaced[:min(len(replaced), maxOlderHeads)]
+		}
+		byWriter[writer] = o
+	}
+	for _, o := range byWriter {
+		newest = append(newest, o.Key)
+	}
+	for _, o := range replaced {
+		older = append(older, o.Key)
+	}
+	return newest, older, nil
+}
+
+// readHeads reads the heads that the previous comparison has not read.
+func (r *records) readHeads(ctx context.Context, archive blobs.Archive, clusterID string, before finding) (err error) {
+	for range headAttempts {
+		var names []string
+		if names, r.garbage, err = listHeads(ctx, archive, clusterID); err != nil {
+			return err
+		}
+		r.heads, err = fetchHeads(ctx, archive, names, before)
+		if !errors.Is(err, blobs.ErrNotFound) {
+			break
+		}
+	}
+	return err
+}
+
+func fetchHeads(ctx context.Context, archive blobs.Archive, names []string, before finding) (map[string]head, error) {
+	heads := map[string]head{}
+	for _, name := range names {
+		if known, found := before.heads[name]; found {
+			heads[name] = known
+			continue
+		}
+		body, err := archive.Get(ctx, name)
+		if err != nil && !errors.Is(err, blobs.ErrCorrupt) {
+			return nil, fmt.Errorf("read %s: %w", name, err)
+		}
+		var h head
+		switch {
+		case json.Unmarshal(body, &h) != nil:
+			h = head{} // It counts as an old head of an earlier incarnation, and is deleted.
+		case before.isRecent(), h.Written.After(time.Now()): // The writer's clock may be wrong.
+			h.Written = time.Now()
+		}
+		heads[name] = h
+	}
+	return heads, nil
+}

@@ -1,0 +1,140 @@
+package verification
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/pontoon-registry/pontoon/cmd/internal/jobs"
+	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
+)
+
+// isHealthy reports whether a member follows the leader and could accept a write.
+func isHealthy(m *adminv1.Member) bool {
+	return m.GetLastContact() != nil && m.GetLastContact().AsDuration() < maxLeaderSilence && m.GetWriteProblem() == ""
+}
+
+// ApplyJobs lowers the failure tolerance and the protection in s according to the jobs of all members. It returns the tolerance for
+// AddNodeLoss. inDirectory is true if the backups are in a directory that holds no store.
+func ApplyJobs(s *adminv1.GetStatusResponse, inDirectory bool) (tolerance int) {
+	tolerance = int(s.GetCluster().GetFailureTolerance())
+	losses := s.GetProtection().GetLosses()
+	if inDirectory && len(s.GetMembers()) > 1 {
+		losses[0] = worse(losses[0], directoryLoss(s))
+	}
+	for _, m := range s.GetMembers() {
+		if problem := storeProblem(s, m); problem != "" && isHealthy(m) {
+			m.WriteProblem = problem
+			if m.GetVoter() {
+				tolerance--
+			}
+			// Installation scripts wait for the failure tolerance before they add the regions.
+			if m.GetVoter() && problem != storeNotAdded && s.GetCluster().GetFailureTolerance() > 0 {
+				s.Cluster.FailureTolerance--
+			}
+		}
+		if !jobs.Reports(s.GetJobs(), m.GetName(), jobs.Outdated, jobs.OtherCopy) {
+			continue
+		}
+		for i, l := range losses {
+			losses[i] = worse(l, &adminv1.Loss{Detail: "a restore may load another copy of this cluster", Advice: otherJobAdvice})
+		}
+	}
+	return tolerance
+}
+
+// storeProblem returns why the store of m accepts no push, or "". A failure that affects all voters is not a problem of a member.
+func storeProblem(s *adminv1.GetStatusResponse, m *adminv1.Member) string {
+	isRejected := func(m *adminv1.Member) bool {
+		return jobs.Reports(s.GetJobs(), m.GetName(), jobs.StoreRejects, jobs.StoreFull, jobs.StoreMissing)
+	}
+	canWrite := func(m *adminv1.Member) bool {
+		return m.GetVoter() && m.GetLastContact() != nil && !isRejected(m) && reachesStores(s, m)
+	}
+	isNew := func(store *adminv1.RegionStore) bool {
+		return store.GetRegion() == m.GetRegion() && store.GetState() == notAdded
+	}
+	switch wrong := jobs.Reports(s.GetJobs(), m.GetName(), jobs.WrongStore); {
+	case wrong && slices.ContainsFunc(s.GetRegions().GetStores(), isNew):
+		return storeNotAdded
+	case wrong:
+		return "does not have the cluster's store"
+	case !slices.ContainsFunc(s.GetMembers(), canWrite):
+	case isRejected(m):
+		return "has a store that rejects requests"
+	case !reachesStores(s, m):
+		return "cannot reach the storage"
+	}
+	return ""
+}
+
+// reachesStores reports whether m reaches enough stores for a push. With regional stores, it does not need that of its own region.
+func reachesStores(s *adminv1.GetStatusResponse, m *adminv1.Member) bool {
+	usable := map[string]bool{} // by JobProblem.resource
+	for _, store := range s.GetRegions().GetStores() {
+		if store.GetState() != notAdded && store.GetState() != declaredLost {
+			usable[jobs.Region+store.GetRegion()] = true
+		}
+	}
+	if len(usable) == 0 {
+		return !jobs.Reports(s.GetJobs(), m.GetName(), jobs.StoreUnchecked)
+	}
+	for _, job := range s.GetJobs() {
+		for _, p := range job.GetProblems() {
+			if job.GetNode() == m.GetName() && p.GetId() == jobs.RegionStore {
+				delete(usable, p.GetResource())
+			}
+		}
+	}
+	if s.GetRegions().GetTwoCopies() {
+		return len(usable) >= safeCopies
+	}
+	return len(usable) > 0
+}
+
+// directoryLoss returns nil if at least two members have found the latest backup in their backup directory, and none has failed to.
+func directoryLoss(s *adminv1.GetStatusResponse) (l *adminv1.Loss) {
+	found := 0
+	for _, job := range s.GetJobs() {
+		switch {
+		case job.GetName() != "backup-directory":
+		case jobs.Reports(s.GetJobs(), job.GetNode(), jobs.NotShared):
+			return &adminv1.Loss{Detail: "the nodes do not share backup.directory", Advice: "mount the same volume on every node"}
+		case len(job.GetProblems()) > 0:
+			l = notChecked(job.GetNode()+" could not list backup.directory", otherJobAdvice)
+		case job.GetLastSuccess() == nil:
+			l = notChecked(job.GetNode()+" has not checked backup.directory", "wait")
+		default:
+			found++
+		}
+	}
+	if l == nil && found < 2 {
+		return notChecked("no second node has checked backup.directory", "start or upgrade the other nodes")
+	}
+	return l
+}
+
+// AddNodeLoss completes p with the loss of a node. tolerance is the number of voters that may fail, and store says whether the layers
+// are on a node's data disk. A cluster that is too small to continue recovers as from the loss of all disks.
+func AddNodeLoss(p *adminv1.Protection, members []*adminv1.Member, tolerance int, store Sharing) {
+	var unhealthy []string
+	for _, m := range members {
+		if m.GetVoter() && !isHealthy(m) {
+			unhealthy = append(unhealthy, cmp.Or(m.GetName(), m.GetId())+" "+cmp.Or(m.GetWriteProblem(), "must be restarted or repaired"))
+		}
+	}
+	l := &adminv1.Loss{Kind: lossOfNode}
+	switch disks := p.GetLosses()[0]; {
+	case tolerance > 0 && store == MaybeShared:
+		l = asLoss(lossOfNode, MaybeShared.loss(onDataDisk), "")
+	case tolerance > 0 && store == Separate:
+		l.Survivable, l.AtRisk, l.Detail = true, durationpb.New(0), "the other nodes continue"
+	case len(members) > 1 && len(unhealthy) > 0:
+		l.Detail, l.Advice = "the registry stops accepting pushes", strings.Join(unhealthy, ", ")
+	default:
+		l = asLoss(lossOfNode, disks, "the registry stops; "+disks.GetDetail())
+	}
+	p.Losses = slices.Insert(p.GetLosses(), 0, l)
+}

@@ -1,0 +1,39 @@
+package producttest
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/pontoon-registry/pontoon/cmd/internal/testsupport/producttest/site"
+	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
+	"github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1/adminv1connect"
+)
+
+// sbomDocument is the content of the layer "sbom", before its padding.
+const sbomDocument = `{"spdxVersion":"SPDX-2.3","packages":[{"name":"left-pad","versionInfo":"1.3.0"}]}`
+
+func packageExecutors(executors executorTable) { executors["search-packages"] = searchPackages }
+
+func searchPackages(ctx context.Context, c *call) (values []string, _ error) {
+	api := site.API(c.client, adminv1connect.NewPackageServiceClient)
+	found, err := api.SearchPackages(ctx, &adminv1.SearchPackagesRequest{Name: "left-pad"})
+	if err != nil {
+		return nil, err
+	}
+	unlisted, err := api.SearchPackages(ctx, &adminv1.SearchPackagesRequest{Unlisted: true})
+	all := append(found.GetImages(), unlisted.GetImages()...)
+	for _, image := range all {
+		name := image.GetRepository() + "@" + nameOf(image.GetDigest())
+		values = append(values, name)
+		for _, tag := range image.GetTags() {
+			values = append(values, name+" "+tag)
+		}
+		if len(image.GetPackages()) > 0 {
+			values = append(values, name+" found")
+		}
+	}
+	if n := found.GetCoverage(); n.GetIndexing() || int(n.GetImages()) != len(all) || int(n.GetUnlisted()) != len(unlisted.GetImages()) {
+		values = append(values, fmt.Sprint("coverage ", n))
+	}
+	return values, err
+}

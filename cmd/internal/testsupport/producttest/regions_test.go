@@ -1,0 +1,90 @@
+package producttest
+
+import (
+	"context"
+	"errors"
+	"os"
+	"time"
+
+	"github.com/pontoon-registry/pontoon/cmd/internal/testsupport/producttest/model"
+	"github.com/pontoon-registry/pontoon/cmd/internal/testsupport/producttest/site"
+	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
+	"github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1/adminv1connect"
+)
+
+// regionSettings gives the main site a store in each of model.Regions.
+var regionSettings = map[string]string{
+	"cluster.region": model.HomeRegion,
+	"regions": `[{name: home}, {name: near, filesystem: {rootdirectory: "$dir/store-near", shared: true}},
+		{name: far, filesystem: {rootdirectory: "$dir/store-far", shared: true}}]`,
+}
+
+func regionExecutors(executors executorTable) {
+	executors["add-regions"] = func(ctx context.Context, c *call) ([]string, error) {
+		if err := c.discardOldStores(ctx); err != nil {
+			return nil, err
+		}
+		if _, err := c.regions().AddRegions(ctx, &adminv1.AddRegionsRequest{Regions: model.Regions}); err != nil {
+			return nil, err
+		}
+		c.claimed = c.restores
+		return c.filledRegions(ctx)
+	}
+	executors["remove-region"] = func(ctx context.Context, c *call) ([]string, error) {
+		if _, err := c.regions().RemoveRegion(ctx, &adminv1.RemoveRegionRequest{Region: c.Name}); err != nil {
+			return nil, err
+		}
+		return c.filledRegions(ctx)
+	}
+	executors["destroy-store"] = destroyStore
+}
+
+func (c *call) regions() adminv1connect.RegionServiceClient {
+	return site.API(c.client, adminv1connect.NewRegionServiceClient)
+}
+
+func (c *call) regionDir(region string) string {
+	if region == model.HomeRegion {
+		return c.site.StoreDir
+	}
+	return c.site.StoreDir + "-" + region
+}
+
+// discardOldStores deletes the stores that are not added, after restores in a row. A cluster takes over only those of its predecessor.
+func (c *call) discardOldStores(ctx context.Context) error {
+	res, err := c.asOperator().regions().ListRegions(ctx, &adminv1.ListRegionsRequest{})
+	for _, s := range res.GetStores() {
+		if c.restores-c.claimed > 1 && s.GetState() == "not added" && s.GetRegion() != model.HomeRegion {
+			err = errors.Join(err, os.RemoveAll(c.regionDir(s.GetRegion())))
+		}
+	}
+	return err
+}
+
+// destroyStore empties a store only after it has seen that the user can declare it lost.
+func destroyStore(ctx context.Context, c *call) ([]string, error) {
+	if _, err := c.regions().DeclareRegionLost(ctx, &adminv1.DeclareRegionLostRequest{Region: c.Name, DryRun: true}); err != nil {
+		return nil, err
+	}
+	if err := emptyDir(c.regionDir(c.Name)); err != nil {
+		return nil, err
+	}
+	if _, err := c.regions().DeclareRegionLost(ctx, &adminv1.DeclareRegionLostRequest{Region: c.Name}); err != nil {
+		return nil, err
+	}
+	return c.filledRegions(ctx)
+}
+
+// filledRegions waits for model.FillTime. It returns the region of each complete store, and describes the other added stores.
+func (c *call) filledRegions(ctx context.Context) (values []string, _ error) {
+	time.Sleep(model.FillTime)
+	res, err := c.asOperator().regions().ListRegions(ctx, &adminv1.ListRegionsRequest{})
+	for _, s := range res.GetStores() {
+		if s.GetState() == "filled" && s.GetProblem() == "" && s.GetPendingLayers() == 0 {
+			values = append(values, s.GetRegion())
+		} else if s.GetState() != "not added" {
+			values = append(values, s.String())
+		}
+	}
+	return values, err
+}
