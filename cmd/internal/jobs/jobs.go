@@ -1,6 +1,15 @@
 // Package jobs describes the background jobs, and collects their health from the nodes of a cluster. The status commands,
 // `pontoon doctor`, the console and the job metrics all show its lists.
 //
+// # Adding a job
+//
+//  1. Write a func(context.Context) error that runs until its context ends, can be called again, and reports through [health].
+//  2. Register it under a literal name, in a component of cmd/internal/server/components.go: with addLeaderJob, as openLifecycle
+//     does, or with addNodeJob if every node runs it. A leader job that fails is retried. A node job that fails stops the node.
+//  3. Add its row to table.go. The row ends with two rules from pause.go: "waits, waits" if the job deletes images or sends data to other
+//     systems. The job needs no check of its own, because the server cancels it while [MayRun] is false.
+//  4. Run `go test ./cmd/internal/jobs`. It prints the row that deploy/docs/reference/restored-state.md needs if the job pauses.
+//
 // # Guarantees
 //
 //   - Collecting needs no quorum. It calls each member at most once, and waits at most one second.

@@ -78,6 +78,9 @@ func TestTheTableDescribesExactlyTheRegisteredJobs(t *testing.T) {
 				t.Errorf("%s and %s both start a job %q, so one hides the other", function, other, name)
 			}
 			registered[name] = function
+			if filepath.Base(dir) == "cluster" && !MayRun(name, State{}) {
+				t.Errorf("the job %q cannot wait during a pause, because package cluster starts it: register it in the server", name)
+			}
 			if row := table[name]; row.description == "" || row.advice == "" {
 				t.Errorf("%s starts the job %q: add its description and advice to table.go", function, name)
 			}

@@ -124,5 +124,5 @@ const (
 
 // addNodeJob registers a job. Call it before the node runs.
 func (r *registry) addNodeJob(l lifetime, name string, run func(context.Context) error) {
-	r.nodeJobs = append(r.nodeJobs, nodeJob{l, name, run})
+	r.nodeJobs = append(r.nodeJobs, nodeJob{l, name, func(ctx context.Context) error { return r.pause().Job(name, run)(ctx) }})
 }

@@ -27,7 +27,11 @@ func (r *registry) openPause(ctx context.Context) {
 	r.ledger = guard
 	addLeaderJob(r.node, "pause", guard.Lead)
 	r.addNodeJob(untilShutdown, "rollback-check", guard.Run)
-	r.node.WrapJobs(r.pausable)
+	r.node.WrapJobs(func(d cluster.Duty) cluster.Duty {
+		return cluster.Duty{Name: d.Name, Run: func(ctx context.Context, l cluster.Leadership) error {
+			return guard.Job(d.Name, func(ctx context.Context) error { return d.Run(ctx, l) })(ctx)
+		}}
+	})
 }
 
 // pause returns the guard against an outdated state. It is nil on a standby.
@@ -42,32 +46,6 @@ func (r *registry) PlanResume(ctx context.Context) (_ *metav1.ResumeWebhooks, lo
 		return nil, "", nil
 	}
 	return r.pause().PlanResume(ctx)
-}
-
-// pausable makes a leader job stop while the cluster may be outdated. That is the default, so a new job cannot be forgotten.
-func (r *registry) pausable(d cluster.Duty) cluster.Duty {
-	gate := r.pause().Job
-	switch d.Name {
-	case "acme", "ldap-recheck", "agents", "anomaly", "signatures", "compliance", "usage": // These serve pulls and monitoring.
-		return d
-	case "verification": // It checks the pause itself, and must keep reporting.
-		return d
-	case "backup":
-		gate = r.pause().BackupJob
-	case "replica":
-		gate = r.pause().ReplicaJob
-	case "region-backups":
-		gate = r.pause().BackupCopyJob
-	case "mirrors", "webhooks", "scans", "jira", "preheat", "retention", "proxy-eviction":
-		gate = r.pause().SendingJob
-	case "gc", "scrub":
-		gate = r.pause().StorageJob
-	}
-	run := d.Run
-	d.Run = func(ctx context.Context, l cluster.Leadership) error {
-		return gate(func(ctx context.Context) error { return run(ctx, l) })(ctx)
-	}
-	return d
 }
 
 // locations returns the places that may have a newer state of the cluster.

@@ -95,10 +95,6 @@ func (p push) hasSameTag(other push) bool {
 
 // readEvents queues the pushes among the new events. Promotions, replication and imports write the same event.
 func (r *ruleRunner) readEvents(ctx context.Context, v *meta.View) error {
-	if paused, err := v.Paused(); paused || err != nil {
-		r.cursor, r.queue = nil, nil // After the pause, start like a new leader.
-		return err
-	}
 	if r.cursor == nil {
 		start, err := cursorAt(v, time.Now().Add(-ruleWindow))
 		if err != nil {

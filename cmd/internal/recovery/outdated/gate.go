@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/pontoon-registry/pontoon/cluster/backup"
+	"github.com/pontoon-registry/pontoon/cmd/internal/jobs"
 	"github.com/pontoon-registry/pontoon/cmd/internal/recovery/succession"
 	"github.com/pontoon-registry/pontoon/meta"
 	"github.com/pontoon-registry/pontoon/meta/health"
@@ -18,38 +19,18 @@ import (
 // pushDelay limits how long a change waits for a comparison, and readyDelay how long readiness waits for the first one.
 const pushDelay, readyDelay = 2 * time.Second, 300 * time.Millisecond
 
-// Job returns a job that runs run while the cluster may delete and send data (OUTDATED-1).
-func (g *Guard) Job(run func(context.Context) error) func(context.Context) error {
-	return g.runWhile((*state).maySend, run)
-}
-
-// StorageJob is like Job, for a job that calls Require. It also runs if no location can be read, so that it reports that.
-func (g *Guard) StorageJob(run func(context.Context) error) func(context.Context) error {
-	return g.runWhile((*state).mayRun, run)
-}
-
-// BackupJob is like StorageJob, but also waits while another copy writes the backups.
-func (g *Guard) BackupJob(run func(context.Context) error) func(context.Context) error {
-	return g.runWhile(func(s *state) bool { return s.mayRun() && s.checkWrites(false) == nil }, run)
-}
-
-// BackupCopyJob is like Job and BackupJob together, but also waits while the cluster is a guest.
-func (g *Guard) BackupCopyJob(run func(context.Context) error) func(context.Context) error {
-	return g.runWhile(func(s *state) bool { return s.maySend() && !s.findings.Guest && s.checkWrites(false) == nil }, run)
-}
-
-// ReplicaJob is like BackupJob, but also waits while the cluster is a guest, or another copy updates the replica.
-func (g *Guard) ReplicaJob(run func(context.Context) error) func(context.Context) error {
-	return g.runWhile(func(s *state) bool { return s.mayRun() && !s.findings.Guest && s.checkWrites(true) == nil }, run)
-}
-
-// SendingJob is like Job, for a job that obeys meta.View.Paused. It also waits if a recovery could not record that pause.
-func (g *Guard) SendingJob(run func(context.Context) error) func(context.Context) error {
-	return g.runWhile(func(s *state) bool { return s.maySend() && !s.holdsSending() }, run)
-}
-
-// runWhile runs a job while a condition holds, and restarts it in a new incarnation or when a guest takes ownership.
-func (g *Guard) runWhile(allowed func(*state) bool, run func(context.Context) error) func(context.Context) error {
+// Job returns a job that runs run while jobs.MayRun allows it (OUTDATED-1). A job that can wait is also restarted in a new incarnation,
+// and when a guest takes ownership. A nil Guard stops no job.
+func (g *Guard) Job(name string, run func(context.Context) error) func(context.Context) error {
+	if g == nil || jobs.MayRun(name, jobs.State{}) {
+		return run
+	}
+	allowed := func(s *state) bool {
+		return jobs.MayRun(name, jobs.State{
+			Resumed: !s.paused, Current: s.mayRun(), Compared: s.compared, Guest: s.findings.Guest, Unrecorded: s.holdsSending(),
+			MayBackUp: s.checkWrites(false) == nil, MayReplicate: s.checkWrites(true) == nil,
+		})
+	}
 	return func(ctx context.Context) error {
 		g.refresh(ctx)
 		for {

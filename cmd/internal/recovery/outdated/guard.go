@@ -58,8 +58,8 @@ type state struct {
 	// cause is empty unless the replicated state has the pause, which began at since.
 	cause succession.Cause
 	since time.Time
-	// expired is true once the pause has lasted for MaxAge.
-	expired bool
+	// expired is true once the pause has lasted for MaxAge. paused is meta.View.Paused, which includes the pause after a restore.
+	expired, paused bool
 	// begun is when the first comparison began. attempted is true once it has ended, and compared once any location has responded.
 	begun               time.Time
 	attempted, compared bool
@@ -138,6 +138,7 @@ func (g *Guard) refresh(ctx context.Context) *state {
 				return err
 			}
 			s.setSystem(system)
+			s.paused, _ = v.Paused() // System has returned any read error.
 			s.cause = succession.Cause(text)
 			if text != "" {
 				s.since = time.Unix(0, since)
