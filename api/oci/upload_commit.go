@@ -32,7 +32,7 @@ func (c uploader) putUpload() error {
 	}
 	if u.GetOutcome() == metav1.UploadOutcome_UPLOAD_OUTCOME_COMMITTED {
 		s.body.discard(maxDiscard)
-		return c.respondCommitted(u, d)
+		return c.respondStored(d, c.repo.RepeatCommit(c.r.Context(), u, d))
 	}
 	if err := checkOpen(u); err != nil {
 		return err
@@ -62,35 +62,8 @@ func (c uploader) putUpload() error {
 	return c.commit(a, d)
 }
 
-// respondCommitted handles a PUT that is repeated after it succeeded. The response says that the blob exists, so it
-// checks that and renews the grace period (GC-8).
-func (c uploader) respondCommitted(u *push.Upload, d meta.Digest) error {
-	committed, err := meta.UnpackDigest(u.GetDigest())
-	if err != nil {
-		return err
-	}
-	if committed != d {
-		return push.Mismatch(d, committed)
-	}
-	renew := false
-	err = c.view(false, func(v *meta.View) (err error) {
-		if _, err = v.Blob(c.name, d); err == nil {
-			renew, err = v.NeedsConfirm(c.name, d)
-		}
-		return err
-	})
-	if err == nil {
-		err = c.repo.CheckReachable(c.r.Context(), d)
-	}
-	if err == nil && renew {
-		err = c.confirm(&metav1.ConfirmContent{Repository: c.name, Blobs: [][]byte{d.Bytes()}})
-	}
-	if err == nil {
-		err = c.repo.AwaitCopies(c.r.Context(), d)
-	}
-	if meta.KindOf(err) == metav1.Kind_KIND_UNKNOWN {
-		return unknown(metav1.Noun_NOUN_UPLOAD, "upload %s: its blob no longer exists, start over", u.ID)
-	}
+// respondStored responds with 201 for the blob d, unless storing it has failed with err.
+func (c uploader) respondStored(d meta.Digest, err error) error {
 	if err != nil {
 		return err
 	}
@@ -110,11 +83,9 @@ func (c uploader) postBlob() error {
 		return stalled(err)
 	case errors.As(err, &readErr):
 		return c.bodyError(readErr.Err)
-	case err != nil:
-		return err
+	default:
+		return c.respondStored(d, err)
 	}
-	c.setBlobLocation(d)
-	return c.writeEmpty(http.StatusCreated)
 }
 
 // commit commits the attempt's bytes as the blob d and responds with 201.
@@ -122,24 +93,19 @@ func (c uploader) commit(a *push.Attempt, d meta.Digest) error {
 	if err := a.Commit(c.r.Context(), d); err != nil {
 		return c.resolveCommitConflict(d, err)
 	}
-	c.setBlobLocation(d)
-	return c.writeEmpty(http.StatusCreated)
+	return c.respondStored(d, nil)
 }
 
 // resolveCommitConflict handles a PUT that found the upload changed or ended. It succeeds if a duplicate of the PUT
 // committed the upload.
 func (c uploader) resolveCommitConflict(d meta.Digest, cause error) error {
-	row := (*metav1.Upload)(nil)
 	if kind := meta.KindOf(cause); meta.NounOf(cause) != metav1.Noun_NOUN_UPLOAD ||
 		(kind != metav1.Kind_KIND_CONFLICT && kind != metav1.Kind_KIND_UNKNOWN) {
 		return cause
 	}
-	err := c.view(false, func(v *meta.View) (err error) {
-		row, err = v.Upload(c.ref)
-		return err
-	})
-	if err != nil || row.GetOutcome() != metav1.UploadOutcome_UPLOAD_OUTCOME_COMMITTED {
+	u, err := c.lookupUpload()
+	if err != nil || u.GetOutcome() != metav1.UploadOutcome_UPLOAD_OUTCOME_COMMITTED {
 		return cause
 	}
-	return c.respondCommitted(&push.Upload{ID: c.ref, Upload: row}, d)
+	return c.respondStored(d, c.repo.RepeatCommit(c.r.Context(), u, d))
 }

@@ -76,11 +76,8 @@ func (c uploader) setUploadHeaders(id string, offset int64) {
 // malformed digest or source is not an error, because clients may send another registry's name for the source.
 func (c uploader) mount() (done bool, err error) {
 	d, err := meta.ParseDigest(c.query.Get("mount"))
-	if err != nil {
-		return false, nil
-	}
 	from := c.query.Get("from")
-	if from != "" && meta.ParseRepository(from) != nil {
+	if err != nil || (from != "" && meta.ParseRepository(from) != nil) {
 		return false, nil
 	}
 	source, err := c.mountSource(d, from)
@@ -93,8 +90,7 @@ func (c uploader) mount() (done bool, err error) {
 	if mounted, err := c.repo.Mount(c.r.Context(), d, source); !mounted {
 		return false, err // err is nil if the blob was deleted since the View
 	}
-	c.setBlobLocation(d)
-	return true, c.writeEmpty(http.StatusCreated)
+	return true, c.respondStored(d, nil)
 }
 
 // mountSource returns a repository that has the blob and that the caller may pull from, preferring from. If only the

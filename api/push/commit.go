@@ -31,6 +31,28 @@ func (a *Attempt) Commit(ctx context.Context, d meta.Digest) error {
 	return a.AwaitCopies(ctx, d)
 }
 
+// RepeatCommit gives the guarantees of Commit again for an upload that is already committed, including a new grace period (GC-8).
+func (r *Repository) RepeatCommit(ctx context.Context, u *Upload, d meta.Digest) error {
+	committed, err := meta.UnpackDigest(u.GetDigest())
+	if err != nil {
+		return err
+	}
+	if committed != d {
+		return Mismatch(d, committed)
+	}
+	found, err := r.has(ctx, d, &metav1.ConfirmContent{Repository: r.repository, Blobs: [][]byte{d.Bytes()}}, func(v *meta.View) error {
+		_, err := v.Blob(r.repository, d)
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	if !found {
+		return meta.Refuse(metav1.Kind_KIND_UNKNOWN, metav1.Noun_NOUN_UPLOAD, "upload %s: its blob no longer exists, start over", u.ID)
+	}
+	return r.AwaitCopies(ctx, d)
+}
+
 func (a *Attempt) commit(ctx context.Context, d meta.Digest) error {
 	cmd, err := a.finishBytes(ctx, d)
 	if err != nil {

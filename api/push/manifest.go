@@ -82,7 +82,7 @@ func (r *Repository) Put(ctx context.Context, m *Manifest, tags []string, condit
 
 // proposeManifest proposes a command, and calls Caller.BeforeWait if a policy's result is pending.
 func (r *Repository) proposeManifest(ctx context.Context, cmd *metav1.Command) (*metav1.Result, error) {
-	result, err := r.proposeAfterCopies(ctx, cmd)
+	result, err := copyWaiter{r.cfg.Ledger, r.cfg.Regions}.proposeWith(ctx, cmd, r.propose)
 	if meta.KindOf(err) == metav1.Kind_KIND_PENDING && r.caller.BeforeWait != nil {
 		return nil, cmp.Or(r.caller.BeforeWait(), err)
 	}

@@ -295,6 +295,10 @@ func TestPushAfterTheLossOfTheOnlyCopy(t *testing.T) {
 		if has || mounted || hasErr != nil || err != nil {
 			r.t.Errorf("has: %v, %v; mounted: %v, %v", has, hasErr, mounted, err)
 		}
+		committed := &Upload{Upload: &metav1.Upload{Digest: sumOf(layer).Bytes()}}
+		if err := us.RepeatCommit(r.t.Context(), committed, sumOf(layer)); meta.KindOf(err) != metav1.Kind_KIND_UNKNOWN {
+			r.t.Errorf("got %v, expected a repeated commit to start over", err)
+		}
 		put := func() error {
 			_, err := us.putImage(layer, 0)
 			return err
@@ -321,6 +325,9 @@ func TestWritersWaitForTheSecondCopy(t *testing.T) {
 		"mount": func(ctx context.Context, n *regionNode, _ string) error {
 			_, err := n.Into("team/other", n.caller).Mount(ctx, sumOf(layer), "team/app")
 			return err
+		},
+		"repeated commit": func(ctx context.Context, n *regionNode, _ string) error {
+			return n.RepeatCommit(ctx, &Upload{Upload: &metav1.Upload{Digest: sumOf(layer).Bytes()}}, sumOf(layer))
 		},
 		"promotion": func(ctx context.Context, n *regionNode, image string) error {
 			c := &metav1.PromoteContent{From: "team/app", Repository: "prod/app", Manifests: [][]byte{sumOf(image).Bytes()}}

@@ -82,11 +82,7 @@ func (w copyWaiter) Propose(ctx context.Context, c *metav1.Command) (*metav1.Res
 	return w.proposeWith(ctx, c, w.Ledger.Propose)
 }
 
-// proposeAfterCopies is like propose, but waits if the command is rejected for missing copies.
-func (t *target) proposeAfterCopies(ctx context.Context, c *metav1.Command) (*metav1.Result, error) {
-	return copyWaiter{t.cfg.Ledger, t.cfg.Regions}.proposeWith(ctx, c, t.propose)
-}
-
+// proposeWith calls propose. If the command is rejected for missing copies, it waits for them and tries again.
 func (w copyWaiter) proposeWith(ctx context.Context, c *metav1.Command, propose await.Proposer) (*metav1.Result, error) {
 	result, err := propose(ctx, c)
 	if w.regions == nil || err == nil {
