@@ -265,7 +265,7 @@ stores: install-test build ## repeat the end-to-end tests on each store of chaos
 	run=$$(.ci/marked stores chaos/soak/drill); $(E2E) -timeout 3h -parallel 1 ./chaos/soak/drill -run "$$run"
 
 real-stores: install-test ## test storage on Swift and Ceph RGW (Debian packages) and SeaweedFS (SEAWEEDFS_DIR); a failure says what to install
-	run=$$(.ci/marked real-stores blobs/s3 cmd/internal/server); go test -count=1 -p 1 -timeout 2h ./blobs/s3 ./cmd/internal/server -run "$$run" -real-stores
+	run=$$(.ci/marked real-stores blobs/s3 cmd/internal/storage); go test -count=1 -p 1 -timeout 2h ./blobs/s3 ./cmd/internal/storage -run "$$run" -real-stores
 	@$(MAKE) stores STORES='swift|ceph-rgw|seaweedfs-.*'
 
 traces: install-test build ## test tracing with the OpenTelemetry Collector's OTLP receiver

@@ -32,6 +32,7 @@ var (
 		"api/", "blobs/", "cluster/", "meta/",
 		"cmd/internal/denials/", "cmd/internal/jobs/", "cmd/internal/recovery/outdated/", "cmd/internal/p2p/fleet/",
 		"cmd/internal/p2p/agent/", "cmd/internal/recovery/verification/", "cmd/internal/server/",
+		"cmd/internal/recovery/checks/", "cmd/internal/storage/",
 	}
 	// mayNameFlags lists the server code that builds commands, or names the flags of other programs.
 	mayNameFlags = []string{"api/oidc/profiles.go", "api/suggest/", "blobs/blobstest/", "blobs/gcs/inspect.go"}

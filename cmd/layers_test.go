@@ -123,7 +123,10 @@ var allowedImports = map[string][]string{
 	"chaos/exhibits":                     {},
 	"chaos/kube":                         {},
 	"cmd/internal/cli":                   {"cmd/internal/userkeys", "cmd/*", "api", "api/*", "cluster", "cluster/*", "meta", "meta/*", "blobs", "blobs/*", "proto/*"},
-	"cmd/internal/server":                {"cmd/config", "cmd/internal/join", "cmd/faults", "cmd/internal/doctor", "cmd/internal/importer", "api", "api/*", "cluster", "cluster/*", "meta", "meta/*", "blobs", "blobs/*", "proto/*", "cmd/internal/denials", "cmd/internal/harbor/harborcompat", "cmd/internal/pod", "cmd/internal/p2p/fleet", "cmd/internal/tracing", "cmd/internal/p2p/agentapi", "cmd/internal/p2p/grant", "cmd/internal/jobs", "cmd/internal/packages/pkgindex", "cmd/internal/recovery/outdated", "cmd/internal/recovery/succession", "cmd/internal/recovery/verification", "cmd/internal/login", "cmd/internal/userkeys", "cmd/internal/seal"},
+	"cmd/internal/server":                {"cmd/config", "cmd/internal/join", "cmd/faults", "cmd/internal/doctor", "cmd/internal/importer", "api", "api/*", "cluster", "cluster/*", "meta", "meta/*", "blobs", "blobs/*", "proto/*", "cmd/internal/denials", "cmd/internal/harbor/harborcompat", "cmd/internal/pod", "cmd/internal/p2p/fleet", "cmd/internal/tracing", "cmd/internal/p2p/agentapi", "cmd/internal/p2p/grant", "cmd/internal/jobs", "cmd/internal/packages/pkgindex", "cmd/internal/recovery/outdated", "cmd/internal/recovery/succession", "cmd/internal/recovery/verification", "cmd/internal/login", "cmd/internal/userkeys", "cmd/internal/storage", "cmd/internal/recovery/checks"},
+	"cmd/internal/storage":               {"cmd/config", "cmd/faults", "cmd/internal/doctor", "cmd/internal/jobs", "cmd/internal/seal", "cmd/internal/tracing", "cmd/internal/recovery/outdated", "cmd/internal/recovery/succession", "cmd/internal/recovery/verification", "api/*", "cluster", "cluster/*", "meta", "meta/*", "blobs", "blobs/*", "proto/*"},
+	"cmd/internal/recovery/checks":       {"cmd/config", "cmd/internal/storage", "cmd/internal/recovery/outdated", "cmd/internal/recovery/succession", "cmd/internal/recovery/verification", "api/metrics", "cluster", "cluster/*", "meta", "blobs", "blobs/paced", "proto/*"},
+	"cluster/internal/objectname":        {},
 	"cluster/replica":                    {"blobs", "blobs/cache", "blobs/paced", "cluster/backup", "cluster/owner", "cluster/pace", "meta", "proto/*", "blobs/crypt", "meta/policy", "cluster/journal"},
 	"blobs/ecr":                          {"blobs/remote"},
 	"cluster/scrub":                      {"blobs", "blobs/paced", "cluster/pace", "cluster/replica", "meta", "proto/*"},
@@ -161,7 +164,7 @@ var allowedImports = map[string][]string{
 // deterministic leaves.
 var sharedLeaves = map[string]string{
 	"blobs/pemfile": "", "blobs/outbound": "", "meta/field": "", "meta/health": "", "cluster/internal/job": "cluster", "cmd/internal/bucket": "cmd",
-	"blobs/testport": "",
+	"blobs/testport": "", "cluster/internal/objectname": "cluster",
 }
 
 // allowedTestImports lists the additional imports of each package's tests: real components of lower layers (meta.Solo,

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/pontoon-registry/pontoon/cluster/internal/job"
+	"github.com/pontoon-registry/pontoon/cluster/internal/objectname"
 	"github.com/pontoon-registry/pontoon/cluster/journal"
 	"github.com/pontoon-registry/pontoon/cluster/pace"
 	"github.com/pontoon-registry/pontoon/meta"
@@ -64,7 +65,7 @@ func (t *Trail) archivedUntil(ctx context.Context, system *metav1.System) (until
 	restored := system.GetRestored()
 	r := &Reading{archive: t.readableArchive(system), byID: map[string]*source{}}
 	if r.archive != nil {
-		r.addCopies(ctx, archivePrefix+restored.GetClusterId()+"/", true)
+		r.addCopies(ctx, objectname.AuditPrefix+restored.GetClusterId()+"/", true)
 	}
 	if r.partial || len(r.byID) == 0 {
 		return until, false
@@ -193,7 +194,7 @@ func (t *Trail) checkArchiveAhead(ctx context.Context) {
 			continue
 		}
 		listCtx, cancel := context.WithTimeout(ctx, shipTimeout)
-		err := listArchive(listCtx, t.cfg.Archive, archivePrefix+cluster+"/"+t.cfg.NodeID+"/", visit)
+		err := listArchive(listCtx, t.cfg.Archive, objectname.AuditPrefix+cluster+"/"+t.cfg.NodeID+"/", visit)
 		cancel()
 		if err == nil {
 			return

@@ -14,6 +14,7 @@ import (
 
 	"github.com/pontoon-registry/pontoon/blobs"
 	"github.com/pontoon-registry/pontoon/blobs/mem"
+	"github.com/pontoon-registry/pontoon/cluster/internal/objectname"
 	"github.com/pontoon-registry/pontoon/meta"
 	"github.com/pontoon-registry/pontoon/meta/health"
 	"github.com/pontoon-registry/pontoon/meta/kv"
@@ -66,7 +67,7 @@ func TestRestoreReportsAGapUnlessAllNodesStoppedCleanly(t *testing.T) {
 			trail := f.open("solo")
 			trail.Record(pull("p"))
 			f.run(trail)
-			check(f.archive.Delete(f.Context(), archivePrefix+"solo/solo/"+trail.journals.sealed(pulls)[0].Name()))
+			check(f.archive.Delete(f.Context(), objectname.AuditPrefix+"solo/solo/"+trail.journals.sealed(pulls)[0].Name()))
 		},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/pontoon-registry/pontoon/blobs"
+	"github.com/pontoon-registry/pontoon/cluster/internal/objectname"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
@@ -21,7 +22,8 @@ func (t *Trail) readableArchive(system *metav1.System) archiveReader {
 	if t.cfg.Inherited == nil || !system.GetRestored().GetFailover() {
 		return t.cfg.Archive
 	}
-	return failoverArchive{backups: t.cfg.Archive, inherited: t.cfg.Inherited, ownPrefix: archivePrefix + system.GetClusterId() + "/"}
+	ownPrefix := objectname.AuditPrefix + system.GetClusterId() + "/"
+	return failoverArchive{backups: t.cfg.Archive, inherited: t.cfg.Inherited, ownPrefix: ownPrefix}
 }
 
 // failoverArchive reads the segments of earlier clusters from the former replica, unless the backups have them.

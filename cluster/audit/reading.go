@@ -18,6 +18,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/pontoon-registry/pontoon/blobs"
+	"github.com/pontoon-registry/pontoon/cluster/internal/objectname"
 	"github.com/pontoon-registry/pontoon/cluster/journal"
 	"github.com/pontoon-registry/pontoon/meta"
 	auditv1 "github.com/pontoon-registry/pontoon/proto/pontoon/audit/v1"
@@ -262,7 +263,7 @@ func (r *Reading) lineage(ctx context.Context, system *metav1.System) []string {
 	ctx, cancel := context.WithTimeout(ctx, listTimeout)
 	defer cancel()
 	for i := 1; i < len(all); i++ {
-		prefix := archivePrefix + all[i] + "/" + sourceMark
+		prefix := objectname.AuditPrefix + all[i] + "/" + sourceMark
 		for o, err := range r.archive.List(ctx, prefix, "") {
 			if err != nil {
 				r.reportMissing("the records from before an earlier restore: %v", err)

@@ -8,6 +8,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/pontoon-registry/pontoon/cluster/internal/job"
+	"github.com/pontoon-registry/pontoon/cluster/internal/objectname"
 	"github.com/pontoon-registry/pontoon/cluster/journal"
 	"github.com/pontoon-registry/pontoon/cluster/pace"
 	"github.com/pontoon-registry/pontoon/meta/health"
@@ -46,7 +47,7 @@ func (t *Trail) listCopies(ctx context.Context, r *Reading, c clusterView, o rea
 	}
 	for _, cluster := range r.lineage(ctx, c.system) {
 		if r.archive != nil && cluster != "" {
-			listing.copies = append(listing.copies, r.addCopies(ctx, archivePrefix+cluster+"/", o.verify)...)
+			listing.copies = append(listing.copies, r.addCopies(ctx, objectname.AuditPrefix+cluster+"/", o.verify)...)
 		}
 	}
 	if !o.verify && len(r.missing) == 0 {

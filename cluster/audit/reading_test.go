@@ -10,6 +10,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/pontoon-registry/pontoon/cluster/internal/objectname"
 	"github.com/pontoon-registry/pontoon/cluster/journal"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 )
@@ -125,7 +126,7 @@ func TestVerifyDetectsARemovedCopyAndARenamedFile(t *testing.T) {
 	withFixture(t, func(f *fixture) {
 		f.run(f.open("solo"))
 		trail, file := f.run(f.open("solo")), f.files("solo/requests-*")[0]
-		check(f.archive.Delete(f.Context(), archivePrefix+"solo/solo/"+filepath.Base(file)))
+		check(f.archive.Delete(f.Context(), objectname.AuditPrefix+"solo/solo/"+filepath.Base(file)))
 		f.wantFindings(trail, "gap .* the copy in the backups was removed")
 		f.archive = nil
 		check(os.Rename(file, strings.ReplaceAll(file, "-20000101T", "-19990101T")))

@@ -12,13 +12,12 @@ import (
 
 	"github.com/pontoon-registry/pontoon/blobs"
 	"github.com/pontoon-registry/pontoon/cluster/internal/job"
+	"github.com/pontoon-registry/pontoon/cluster/internal/objectname"
 	"github.com/pontoon-registry/pontoon/cluster/journal"
 	"github.com/pontoon-registry/pontoon/meta/health"
 )
 
 const (
-	// archivePrefix starts every key in the archive. The cluster ID, the node ID and the segment's name follow.
-	archivePrefix = "pontoon-audit/"
 	// sourceMark and the ID of a restored cluster's source name an object beside the nodes of that cluster. It lets the cluster's
 	// own successors find the earlier records.
 	sourceMark = "restored-from-"
@@ -125,7 +124,7 @@ func (s *shipper) ship(ctx context.Context) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, shipTimeout)
 	defer cancel()
-	prefix := archivePrefix + c.system.GetClusterId() + "/"
+	prefix := objectname.AuditPrefix + c.system.GetClusterId() + "/"
 	nodePrefix := prefix + s.cfg.NodeID + "/"
 	if source := c.system.GetRestored().GetClusterId(); source != "" && !s.marked && !c.paused {
 		err := s.cfg.Archive.Put(ctx, prefix+sourceMark+source, []byte(source))
@@ -162,7 +161,7 @@ func (s *shipper) shipAndReplicate(ctx context.Context) error {
 	if err != nil || s.cfg.Replicate == nil || !s.tried.Load() || c.system == nil || c.paused {
 		return err
 	}
-	return s.cfg.Replicate(ctx, archivePrefix+c.system.GetClusterId()+"/")
+	return s.cfg.Replicate(ctx, objectname.AuditPrefix+c.system.GetClusterId()+"/")
 }
 
 func (s *shipper) put(ctx context.Context, nodePrefix string, segment journal.Segment) error {

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/pontoon-registry/pontoon/cluster/internal/job"
+	"github.com/pontoon-registry/pontoon/cluster/internal/objectname"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
@@ -25,7 +26,7 @@ func TestAPostponedCleanupIsNoFailure(t *testing.T) {
 			}
 		})
 		for range 2 {
-			if err := trail.shipper.sweepFormerNodes(f.Context(), archivePrefix+"solo/", clusterView{}); err != nil {
+			if err := trail.shipper.sweepFormerNodes(f.Context(), objectname.AuditPrefix+"solo/", clusterView{}); err != nil {
 				f.Error(err)
 			}
 		}

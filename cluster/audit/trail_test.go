@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pontoon-registry/pontoon/cluster/internal/objectname"
 	"github.com/pontoon-registry/pontoon/meta"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
@@ -209,7 +210,7 @@ func TestEarlyShutdownShipsNothing(t *testing.T) {
 		ending := make(chan struct{})
 		time.AfterFunc(10*time.Second, func() { close(ending) })
 		f.run(f.open("solo", func(c *Config) { c.Ending, c.Rotate = ending, time.Second }))
-		for o := range f.archive.List(f.Context(), archivePrefix, "") {
+		for o := range f.archive.List(f.Context(), objectname.AuditPrefix, "") {
 			t.Errorf("shipped %s", o.Key)
 		}
 	})

@@ -13,6 +13,7 @@ import (
 	"sync/atomic"
 
 	"github.com/pontoon-registry/pontoon/blobs"
+	"github.com/pontoon-registry/pontoon/cluster/internal/objectname"
 	"github.com/pontoon-registry/pontoon/cluster/pace"
 )
 
@@ -98,7 +99,7 @@ func (a *Regional) Put(ctx context.Context, name string, body []byte) error {
 			failed = errors.Join(failed, err)
 			continue
 		}
-		if strings.HasPrefix(name, auditPrefix) {
+		if strings.HasPrefix(name, objectname.AuditPrefix) {
 			a.putAuditCopies(ctx, r, regions[i+1:], name, body)
 		} else {
 			a.putCopies(ctx, regions[i+1:], name, body)

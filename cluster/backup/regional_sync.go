@@ -12,6 +12,7 @@ import (
 
 	"github.com/pontoon-registry/pontoon/blobs/crypt"
 	"github.com/pontoon-registry/pontoon/cluster/internal/job"
+	"github.com/pontoon-registry/pontoon/cluster/internal/objectname"
 	"github.com/pontoon-registry/pontoon/cluster/pace"
 	"github.com/pontoon-registry/pontoon/meta"
 	"github.com/pontoon-registry/pontoon/meta/health"
@@ -21,8 +22,6 @@ import (
 const (
 	// compareInterval is how often the regions are compared without a known cause. That finds the failed writes of other nodes.
 	compareInterval = time.Hour
-	// auditPrefix starts the names of the archived audit log.
-	auditPrefix = "pontoon-audit/"
 )
 
 // Run is the leader job that copies the backups of k and the archived audit log to the regions that lack them. It compares the
@@ -180,5 +179,5 @@ func (c Copier) copyNeeded(ctx context.Context, s *backupState) error {
 	for i := 0; i < len(manifests) && err == nil; i++ {
 		err = c.CopyMissing(ctx, manifests[i], all, nil)
 	}
-	return errors.Join(err, c.CopyMissing(ctx, auditPrefix, all, nil))
+	return errors.Join(err, c.CopyMissing(ctx, objectname.AuditPrefix, all, nil))
 }

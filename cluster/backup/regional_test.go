@@ -14,6 +14,7 @@ import (
 	"github.com/pontoon-registry/pontoon/blobs/blobstest"
 	"github.com/pontoon-registry/pontoon/blobs/crypt"
 	"github.com/pontoon-registry/pontoon/blobs/mem"
+	"github.com/pontoon-registry/pontoon/cluster/internal/objectname"
 )
 
 type testRegion struct {
@@ -107,15 +108,15 @@ func TestBackupsContinueWithoutAnyRegionWhichThenCatchesUp(t *testing.T) {
 			expired := f.rows()[0].GetName()
 			f.skipHour()
 			f.skipHour()
-			f.check(r.store.Put(t.Context(), auditPrefix+"inside", []byte("a")))
-			f.check(f.Put(t.Context(), auditPrefix+"outside", []byte("b")))
+			f.check(r.store.Put(t.Context(), objectname.AuditPrefix+"inside", []byte("a")))
+			f.check(f.Put(t.Context(), objectname.AuditPrefix+"outside", []byte("b")))
 			time.Sleep(15 * time.Minute)
 			r.faults.Set()
 			r.down.Store(false)
 			time.Sleep(5 * time.Second)
 			f.expectCurrent(0, 1, 2)
 			for i := range f.regions {
-				if got := f.names(f.regions[i].store, auditPrefix); len(got) != 2 {
+				if got := f.names(f.regions[i].store, objectname.AuditPrefix); len(got) != 2 {
 					t.Errorf("region %d has the audit segments %q", i, got)
 				}
 			}
@@ -272,7 +273,7 @@ func TestACompleteListingNeedsEveryAvailableRegion(t *testing.T) {
 	for complete, want := range map[bool]error{false: nil, true: blobs.ErrUnavailable} {
 		archive := &Regional{Available: func(context.Context) []Region { return regions }, CompleteListings: complete}
 		var got error
-		for _, err := range archive.List(t.Context(), auditPrefix, "") {
+		for _, err := range archive.List(t.Context(), objectname.AuditPrefix, "") {
 			got = err
 		}
 		if !errors.Is(got, want) {
@@ -292,9 +293,9 @@ func TestAFollowerThatWasCutOffLeavesNoGapInAnotherRegion(t *testing.T) {
 				if restarts {
 					follower = &Regional{Logger: newTestLogger(), Available: available}
 				}
-				f.check(follower.Put(t.Context(), fmt.Sprint(auditPrefix, "c0/follower/", i), []byte("records")))
+				f.check(follower.Put(t.Context(), fmt.Sprint(objectname.AuditPrefix, "c0/follower/", i), []byte("records")))
 			}
-			if names := f.names(f.regions[1].store, auditPrefix); len(names) != 3 {
+			if names := f.names(f.regions[1].store, objectname.AuditPrefix); len(names) != 3 {
 				t.Errorf("restarts=%t: the second region has %v", restarts, names)
 			}
 		})

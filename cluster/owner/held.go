@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/pontoon-registry/pontoon/blobs"
+	"github.com/pontoon-registry/pontoon/cluster/internal/objectname"
 )
 
 // HeldMark is the ownership marker as used by a running cluster. It authorizes the garbage collector's deletes (GC-9).
@@ -38,9 +39,6 @@ type MarkSeen struct {
 	// isReplica is true if the store has only the marker of a replica.
 	isReplica bool
 }
-
-// replicaMarkName is replica.MarkerName. That package imports this one.
-const replicaMarkName = "pontoon-replica.json"
 
 // ErrNotOwner means that the store does not belong to this cluster or that its owner cannot be determined, so nothing may
 // be deleted from it.
@@ -159,7 +157,7 @@ func (m *HeldMark) Look(ctx context.Context) (MarkSeen, error) {
 	s := MarkSeen{At: time.Now(), Ownership: o, version: version}
 	switch {
 	case errors.Is(err, errNoMark):
-		_, _, replicaErr := m.objects.Get(ctx, replicaMarkName) // It only selects the advice.
+		_, _, replicaErr := m.objects.Get(ctx, objectname.ReplicaMarker) // It only selects the advice.
 		s.Missing, s.isReplica = true, replicaErr == nil
 		s.Held = fmt.Errorf("%w: %w", ErrNotOwner, errNoMark)
 		if err := m.Prove(ctx); errors.Is(err, ErrNotOwner) { // The store cannot hold a marker, so taking ownership would not help.

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 
 	"github.com/pontoon-registry/pontoon/blobs"
+	"github.com/pontoon-registry/pontoon/cluster/internal/objectname"
 )
 
 // MarkersConfig describes a store to NewMarkers. Only Objects is required.
@@ -259,7 +260,7 @@ func (m *Markers) Get(ctx context.Context, name string) (body []byte, version st
 // authorizes no delete, but keeps a second cluster from starting.
 func (m *Markers) PutIfAbsent(ctx context.Context, name string, body []byte) (string, error) {
 	version, err := m.create(ctx, name, body)
-	if name == replicaMarkName && errors.Is(err, blobs.ErrExists) {
+	if name == objectname.ReplicaMarker && errors.Is(err, blobs.ErrExists) {
 		return m.recreateReplicaMarker(ctx, body, err)
 	}
 	return version, err

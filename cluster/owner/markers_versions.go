@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/pontoon-registry/pontoon/blobs"
+	"github.com/pontoon-registry/pontoon/cluster/internal/objectname"
 )
 
 // StopRewriting makes a change of a marker in a bucket move it to a series (OWNER-6), once finalized reports that the cluster
@@ -22,7 +23,7 @@ func (m *Markers) StopRewriting(finalized func() bool) {
 
 // changesRegularly reports whether a marker changes without an operator's command. Other markers are cheaper to read in place.
 func changesRegularly(name string) bool {
-	return name == MarkName || name == replicaMarkName || strings.HasPrefix(name, targetPrefix)
+	return name == MarkName || name == objectname.ReplicaMarker || strings.HasPrefix(name, targetPrefix)
 }
 
 // hasConditions reports whether the store has passed the test of both standard conditions.
@@ -70,19 +71,19 @@ func (m *Markers) updatePointerOwner(ctx context.Context, name string, s stored,
 // counts as missing: a mass deletion can spare a pointer that the leader wrote meanwhile, and must not end the replication.
 func isEmptiedReplica(s stored, err error) bool {
 	dangling, ok := errors.AsType[*danglingError](err)
-	return ok && dangling.name == replicaMarkName && s.to.Location == ""
+	return ok && dangling.name == objectname.ReplicaMarker && s.to.Location == ""
 }
 
 // recreateReplicaMarker replaces the pointer of an emptied replica with a marker. It returns exists for any other marker.
 func (m *Markers) recreateReplicaMarker(ctx context.Context, body []byte, exists error) (string, error) {
-	s, err := m.read(ctx, replicaMarkName)
+	s, err := m.read(ctx, objectname.ReplicaMarker)
 	if !isEmptiedReplica(s, err) {
 		return "", exists
 	}
 	if !m.hasConditions(ctx) {
 		return "", err
 	}
-	version, err := m.cfg.Objects.PutIfMatch(ctx, replicaMarkName, body, s.anchorVersion)
+	version, err := m.cfg.Objects.PutIfMatch(ctx, objectname.ReplicaMarker, body, s.anchorVersion)
 	if errors.Is(err, blobs.ErrChanged) {
 		return "", exists
 	}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/pontoon-registry/pontoon/blobs"
+	"github.com/pontoon-registry/pontoon/cluster/internal/objectname"
 )
 
 func must(t *testing.T, err error) {
@@ -39,7 +40,7 @@ func versionOf(t *testing.T, objects blobs.Objects, name string) string {
 func newReplicaSeries(t *testing.T) (*weakStore, *Markers) {
 	s := newWeakStore(true, true)
 	m := s.openLocked(true, nil)
-	_, err := m.PutIfAbsent(t.Context(), replicaMarkName, []byte("created"))
+	_, err := m.PutIfAbsent(t.Context(), objectname.ReplicaMarker, []byte("created"))
 	must(t, err)
 	rewriteReplicaMarker(t, m, "moved")
 	return s, m
@@ -47,7 +48,7 @@ func newReplicaSeries(t *testing.T) (*weakStore, *Markers) {
 
 func rewriteReplicaMarker(t *testing.T, m *Markers, body string) string {
 	t.Helper()
-	version, err := m.PutIfMatch(t.Context(), replicaMarkName, []byte(body), versionOf(t, m, replicaMarkName))
+	version, err := m.PutIfMatch(t.Context(), objectname.ReplicaMarker, []byte(body), versionOf(t, m, objectname.ReplicaMarker))
 	must(t, err)
 	return version
 }
@@ -111,25 +112,25 @@ func TestTheWriteProbeRewritesNothingIfConditionsAreIgnored(t *testing.T) {
 
 func TestAVersionOfASeriesDoesNotRecurAfterARollback(t *testing.T) {
 	s, m := newReplicaSeries(t)
-	newest, _ := nextInSeries(versionOf(t, m, replicaMarkName))
+	newest, _ := nextInSeries(versionOf(t, m, objectname.ReplicaMarker))
 	version := rewriteReplicaMarker(t, m, "progress")
 	must(t, s.store.Archive().Delete(t.Context(), newest))
 	rewriteReplicaMarker(t, s.open(nil), "failover")
-	if _, err := m.PutIfMatch(t.Context(), replicaMarkName, []byte("late"), version); !errors.Is(err, blobs.ErrChanged) {
+	if _, err := m.PutIfMatch(t.Context(), objectname.ReplicaMarker, []byte("late"), version); !errors.Is(err, blobs.ErrChanged) {
 		t.Errorf("overwriting the failover returns %v", err)
 	}
 }
 
 func TestAReplicaMarkerWithoutItsSeriesIsMissing(t *testing.T) {
 	s, m := newReplicaSeries(t)
-	if _, err := m.PutIfAbsent(t.Context(), replicaMarkName, []byte("early")); !errors.Is(err, blobs.ErrExists) {
+	if _, err := m.PutIfAbsent(t.Context(), objectname.ReplicaMarker, []byte("early")); !errors.Is(err, blobs.ErrExists) {
 		t.Fatalf("creating an existing marker returns %v", err)
 	}
 	must(t, deleteListed(t.Context(), s.store.Archive(), targetPrefix, func(blobs.Object) bool { return true }))
-	if _, _, err := m.Get(t.Context(), replicaMarkName); !errors.Is(err, blobs.ErrNotFound) {
+	if _, _, err := m.Get(t.Context(), objectname.ReplicaMarker); !errors.Is(err, blobs.ErrNotFound) {
 		t.Fatalf("Get = %v", err)
 	}
-	_, err := m.PutIfAbsent(t.Context(), replicaMarkName, []byte("again"))
+	_, err := m.PutIfAbsent(t.Context(), objectname.ReplicaMarker, []byte("again"))
 	must(t, err)
 	rewriteReplicaMarker(t, m, "progress")
 }
@@ -138,19 +139,19 @@ func TestPollingAnUnchangedSeriesTakesOneRequest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, m := newReplicaSeries(t)
 		polled := Polled(s.open(nil))
-		versionOf(t, polled, replicaMarkName)
+		versionOf(t, polled, objectname.ReplicaMarker)
 		s.requests.Store(0)
-		versionOf(t, polled, replicaMarkName)
+		versionOf(t, polled, objectname.ReplicaMarker)
 		if n := s.requests.Load(); n != 1 {
 			t.Errorf("%d requests", n)
 		}
-		if rewriteReplicaMarker(t, m, "progress") != versionOf(t, polled, replicaMarkName) {
+		if rewriteReplicaMarker(t, m, "progress") != versionOf(t, polled, objectname.ReplicaMarker) {
 			t.Error("a change is not seen at once")
 		}
-		replaced, err := s.overwrite(t.Context(), replicaMarkName, []byte("replaced"))
+		replaced, err := s.overwrite(t.Context(), objectname.ReplicaMarker, []byte("replaced"))
 		must(t, err)
 		time.Sleep(fullReadInterval)
-		if versionOf(t, polled, replicaMarkName) != replaced {
+		if versionOf(t, polled, objectname.ReplicaMarker) != replaced {
 			t.Error("a replaced pointer is not seen")
 		}
 	})

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/pontoon-registry/pontoon/blobs"
+	"github.com/pontoon-registry/pontoon/cluster/internal/objectname"
 	"github.com/pontoon-registry/pontoon/cluster/journal"
 	"github.com/pontoon-registry/pontoon/meta"
 )
@@ -15,8 +16,6 @@ import (
 const (
 	// auditInterval is how often the archived audit log is copied.
 	auditInterval = 10 * time.Minute
-	// auditPrefix starts the names of the archived audit log.
-	auditPrefix = "pontoon-audit/"
 )
 
 func (m *maintenance) copyAuditLogIfDue(ctx context.Context) error {
@@ -42,7 +41,7 @@ func (m *maintenance) copyAuditLog(ctx context.Context) error {
 	}
 	unknown := unknownObjects{term: m.term}
 	var copyBackErr error // A full primary store must not stop the copies to the replica.
-	err = m.backups.CopyMissing(ctx, auditPrefix, func(string) bool { return true }, func(o blobs.Object) error {
+	err = m.backups.CopyMissing(ctx, objectname.AuditPrefix, func(string) bool { return true }, func(o blobs.Object) error {
 		if auditEndsBefore(o.Key, cutoff) {
 			return unknown.add(ctx, o)
 		}

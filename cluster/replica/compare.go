@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/pontoon-registry/pontoon/blobs"
+	"github.com/pontoon-registry/pontoon/cluster/internal/objectname"
 	"github.com/pontoon-registry/pontoon/cluster/owner"
 	"github.com/pontoon-registry/pontoon/cluster/pace"
 	"github.com/pontoon-registry/pontoon/meta"
@@ -417,7 +418,7 @@ func (r *Replica) classify(v *meta.View, key string, written time.Time) (recorde
 	if err = errors.Join(queueErr, err); err != nil || queued || known {
 		return true, false, err
 	}
-	if strings.HasPrefix(key, auditPrefix) { // Segments expire by their age (REPLICA-11).
+	if strings.HasPrefix(key, objectname.AuditPrefix) { // Segments expire by their age (REPLICA-11).
 		return false, false, nil
 	}
 	collection, _ := v.Collection() // The next call returns the error.

@@ -11,6 +11,7 @@ import (
 	"github.com/pontoon-registry/pontoon/blobs"
 	"github.com/pontoon-registry/pontoon/blobs/blobstest"
 	"github.com/pontoon-registry/pontoon/cluster/backup"
+	"github.com/pontoon-registry/pontoon/cluster/internal/objectname"
 	"github.com/pontoon-registry/pontoon/meta"
 )
 
@@ -222,7 +223,7 @@ func TestAShortOutageDoesNotCancelRunningCopies(t *testing.T) {
 
 func TestEverySnapshotAndTheAuditLogAreCopied(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *testCluster) {
-		const audit = auditPrefix + "c0/n1/segment"
+		const audit = objectname.AuditPrefix + "c0/n1/segment"
 		check(t, c.primary.Archive().Put(t.Context(), audit, []byte("records")))
 		c.lead()
 		c.expectComplete(testBackupInterval + untilCopied)

@@ -12,13 +12,14 @@ import (
 
 	"github.com/pontoon-registry/pontoon/blobs"
 	"github.com/pontoon-registry/pontoon/cluster/backup"
+	"github.com/pontoon-registry/pontoon/cluster/internal/objectname"
 	"github.com/pontoon-registry/pontoon/cluster/owner"
 	"github.com/pontoon-registry/pontoon/meta"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
 // MarkerName is the object name of the replica's ownership marker. It must never change.
-const MarkerName = "pontoon-replica.json"
+const MarkerName = objectname.ReplicaMarker
 
 const (
 	// heartbeatInterval is how often the leader writes or reads the marker while nothing changes. Both show that it still owns

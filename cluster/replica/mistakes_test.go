@@ -12,6 +12,7 @@ import (
 	"github.com/pontoon-registry/pontoon/blobs"
 	"github.com/pontoon-registry/pontoon/blobs/blobstest"
 	"github.com/pontoon-registry/pontoon/cluster/backup"
+	"github.com/pontoon-registry/pontoon/cluster/internal/objectname"
 	"github.com/pontoon-registry/pontoon/cluster/journal"
 	"github.com/pontoon-registry/pontoon/cluster/owner"
 	"github.com/pontoon-registry/pontoon/meta"
@@ -194,7 +195,7 @@ func TestCompareReplacesOldLayersAndBackups(t *testing.T) {
 func TestTheAuditLogOutlivesAnEmptiedPrimaryStore(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *testCluster) {
 		put := func(at time.Time) string {
-			name := auditPrefix + "c0/n1/" + journal.Segment{Stream: "pulls", First: 1, Last: 2, From: at, To: at}.Name()
+			name := objectname.AuditPrefix + "c0/n1/" + journal.Segment{Stream: "pulls", First: 1, Last: 2, From: at, To: at}.Name()
 			check(t, c.replica.Archive().Put(t.Context(), name, []byte("records")))
 			return name
 		}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/pontoon-registry/pontoon/blobs"
+	"github.com/pontoon-registry/pontoon/cluster/internal/objectname"
 	"github.com/pontoon-registry/pontoon/meta"
 	"github.com/pontoon-registry/pontoon/meta/health"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
@@ -56,7 +57,7 @@ func (m *maintenance) countPrunable(ctx context.Context) (due HeldDeletion, err 
 				if err != nil {
 					return err
 				}
-				if !known && !strings.HasPrefix(d.GetKey(), auditPrefix) {
+				if !known && !strings.HasPrefix(d.GetKey(), objectname.AuditPrefix) {
 					due.Layers, due.Bytes = due.Layers+1, due.Bytes+d.GetSize()
 				}
 			}

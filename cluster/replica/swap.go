@@ -9,6 +9,7 @@ import (
 	"github.com/pontoon-registry/pontoon/blobs"
 	"github.com/pontoon-registry/pontoon/blobs/paced"
 	"github.com/pontoon-registry/pontoon/cluster/backup"
+	"github.com/pontoon-registry/pontoon/cluster/internal/objectname"
 	"github.com/pontoon-registry/pontoon/cluster/owner"
 	"github.com/pontoon-registry/pontoon/cluster/pace"
 	"github.com/pontoon-registry/pontoon/meta"
@@ -218,7 +219,7 @@ func (r *Replica) copyLastBackups(ctx context.Context) error {
 		return nil
 	}
 	copier := backup.Copier{From: reportingArchive{r.cfg.Replica.Archive}, To: r.cfg.Primary.Archive, Keys: r.cfg.BackupKeys}
-	for _, prefix := range []string{backup.Prefix, auditPrefix} {
+	for _, prefix := range []string{backup.Prefix, objectname.AuditPrefix} {
 		if err := copier.CopyMissing(ctx, prefix, func(string) bool { return true }, nil); err != nil {
 			return fmt.Errorf("copy the last backups to the new primary store: %w", err)
 		}

@@ -11,6 +11,7 @@ import (
 	"github.com/pontoon-registry/pontoon/blobs"
 	"github.com/pontoon-registry/pontoon/cluster/backup"
 	"github.com/pontoon-registry/pontoon/cluster/internal/job"
+	"github.com/pontoon-registry/pontoon/cluster/internal/objectname"
 	"github.com/pontoon-registry/pontoon/cluster/owner"
 	"github.com/pontoon-registry/pontoon/meta"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
@@ -161,7 +162,7 @@ func (m *maintenance) needsApproval(ctx context.Context, approved, oldest uint64
 	due := HeldDeletion{Through: oldest}
 	err := m.eachExpired(ctx, oldest, func(_ context.Context, page []*metav1.ReplicaDeletion) error {
 		for _, d := range page {
-			if d.GetIndex() > approved && !strings.HasPrefix(d.GetKey(), auditPrefix) {
+			if d.GetIndex() > approved && !strings.HasPrefix(d.GetKey(), objectname.AuditPrefix) {
 				due.Layers, due.Bytes = due.Layers+1, due.Bytes+d.GetSize()
 			}
 		}
@@ -211,9 +212,9 @@ func (m *maintenance) deleteObjects(ctx context.Context, page []*metav1.ReplicaD
 			switch known, err := m.isKnown(v, d.GetKey()); {
 			case err != nil:
 				return err
-			case strings.HasPrefix(d.GetKey(), auditPrefix) && !auditEndsBefore(d.GetKey(), cutoff):
+			case strings.HasPrefix(d.GetKey(), objectname.AuditPrefix) && !auditEndsBefore(d.GetKey(), cutoff):
 				kept = append(kept, d.GetKey()) // The retention was raised, or an earlier release has queued the deletion.
-			case strings.HasPrefix(d.GetKey(), auditPrefix):
+			case strings.HasPrefix(d.GetKey(), objectname.AuditPrefix):
 				audit = append(audit, d.GetKey())
 			case !known:
 				layers = append(layers, d.GetKey())

@@ -18,7 +18,8 @@ import (
 	"github.com/pontoon-registry/pontoon/cluster"
 )
 
-// standbySource finds the parts of a Config that the components of a standby read, in the source of package server.
+// standbySource finds the parts of a Config that the components of a standby read, in the source of package server
+// and of storage.Open.
 type standbySource struct {
 	// unvisited holds the functions, and the methods of the registry as "r.NAME".
 	unvisited map[string]*ast.FuncDecl
@@ -29,6 +30,7 @@ type standbySource struct {
 func readsOfStandby(t *testing.T) []string {
 	s := standbySource{unvisited: map[string]*ast.FuncDecl{}, reads: map[string]bool{}}
 	names, _ := filepath.Glob("../internal/server/*.go") // The pattern is valid.
+	names = append(names, "../internal/storage/set.go")
 	for _, name := range slices.DeleteFunc(names, func(name string) bool { return strings.HasSuffix(name, "_test.go") }) {
 		file, err := goparser.ParseFile(token.NewFileSet(), name, nil, 0)
 		if err != nil {
@@ -37,6 +39,8 @@ func readsOfStandby(t *testing.T) []string {
 		for _, d := range file.Decls {
 			switch f, ok := d.(*ast.FuncDecl); {
 			case !ok:
+			case file.Name.Name == "storage":
+				s.unvisited["storage."+f.Name.Name] = f
 			case f.Recv == nil:
 				s.unvisited[f.Name.Name] = f
 			case types.ExprString(f.Recv.List[0].Type) == "*registry":

@@ -1,7 +1,7 @@
 // Package stores opens the buckets and directories of earlier registries that the stores setting lists, and provides the
 // commands that manage them.
 //
-// Deprecated: The code is now in cmd/internal/bucket, cmd/internal/cli and cmd/internal/server.
+// Deprecated: The code is now in cmd/internal/bucket, cmd/internal/cli and cmd/internal/storage.
 // This package remains for compatibility.
 package stores
 
@@ -17,7 +17,7 @@ import (
 	"github.com/pontoon-registry/pontoon/cmd/config"
 	"github.com/pontoon-registry/pontoon/cmd/internal/bucket"
 	"github.com/pontoon-registry/pontoon/cmd/internal/cli"
-	"github.com/pontoon-registry/pontoon/cmd/internal/server"
+	"github.com/pontoon-registry/pontoon/cmd/internal/storage"
 	"github.com/pontoon-registry/pontoon/cmd/verb"
 	"github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1/adminv1connect"
 )
@@ -33,29 +33,29 @@ type Own struct {
 // Watcher observes the calls to one store.
 //
 // Deprecated: Use blobs.Observer and blobs.Watcher.
-type Watcher = server.StoreWatcher
+type Watcher = storage.StoreWatcher
 
 // Opened is a set of open stores.
 //
 // Deprecated: Build adopted.Store values directly.
-type Opened = server.LegacyStores
+type Opened = storage.LegacyStores
 
 // Open opens the stores in all. It calls watch once for each store.
 //
 // Deprecated: Build adopted.Store values directly.
 func Open(ctx context.Context, all []config.OldStoreConfig, own Own, watch func(name string) Watcher) (*Opened, error) {
-	driver := server.OwnDriver{Directory: own.Directory}
+	driver := storage.OwnDriver{Directory: own.Directory}
 	if own.Bucket != nil {
 		driver.Bucket = bucket.OfS3(own.Bucket)
 	}
-	return server.OpenLegacyStores(ctx, all, driver, watch)
+	return storage.OpenLegacyStores(ctx, all, driver, watch)
 }
 
 // Join connects a node's stores to the other nodes and registers their leader job. Call it before the node runs.
 //
 // Deprecated: Use adopted.New.
 func Join(c adopted.Config, node *cluster.Node) *adopted.Stores {
-	return server.JoinLegacyStores(c, node)
+	return storage.JoinLegacyStores(c, node)
 }
 
 // Program holds the functions that the commands call.

@@ -9,14 +9,14 @@ import (
 	"github.com/pontoon-registry/pontoon/cluster"
 	"github.com/pontoon-registry/pontoon/cluster/backup"
 	"github.com/pontoon-registry/pontoon/cmd/config"
-	"github.com/pontoon-registry/pontoon/cmd/internal/server"
+	"github.com/pontoon-registry/pontoon/cmd/internal/storage"
 	"github.com/pontoon-registry/pontoon/cmd/verb"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
 // openOtherRegions opens the stores of the other regions, and warns of those that do not respond.
-func (a *app) openOtherRegions(ctx context.Context, c *config.Config) *server.OfflineRegions {
-	others := server.OpenOtherRegions(ctx, c)
+func (a *app) openOtherRegions(ctx context.Context, c *config.Config) *storage.OfflineRegions {
+	others := storage.OpenOtherRegions(ctx, c)
 	verb.Warn(a.err, others.Warnings)
 	return others
 }
@@ -24,7 +24,7 @@ func (a *app) openOtherRegions(ctx context.Context, c *config.Config) *server.Of
 // restoreFromRegions checks every layer in the store, and copies the missing ones from the other regions. Unless acceptMissing is
 // set, it fails if no store has a needed layer.
 func (a *app) restoreFromRegions(
-	ctx context.Context, c *config.Config, into *cluster.Restoration, store *server.OfflineStore, result *restoredSnapshot,
+	ctx context.Context, c *config.Config, into *cluster.Restoration, store *storage.OfflineStore, result *restoredSnapshot,
 	acceptMissing bool,
 ) (err error) {
 	if _, err := checkStoreMayBeFilled(ctx, store, result.System); err != nil && !acceptMissing {

@@ -13,7 +13,7 @@ import (
 	"github.com/pontoon-registry/pontoon/cluster/replica"
 	"github.com/pontoon-registry/pontoon/cluster/standby"
 	"github.com/pontoon-registry/pontoon/cmd/config"
-	"github.com/pontoon-registry/pontoon/cmd/internal/server"
+	"github.com/pontoon-registry/pontoon/cmd/internal/storage"
 	"github.com/pontoon-registry/pontoon/meta"
 	"github.com/pontoon-registry/pontoon/meta/kv"
 )
@@ -35,7 +35,7 @@ func (s *snapshotSource) addCopies(ctx context.Context, c *config.Config) {
 	if !c.Replica.Configured() {
 		return
 	}
-	stored, err := server.OpenReplicaBackups(ctx, c)
+	stored, err := storage.OpenReplicaBackups(ctx, c)
 	if err != nil {
 		return // If a file is damaged, the error suggests --from-replica, which reports the cause.
 	}
@@ -69,7 +69,7 @@ func (a *app) checkPrimaryRecoveries(ctx context.Context, c *config.Config, sele
 		return err
 	}
 	var lineage backup.Lineage
-	stored, err := server.OpenBackups(ctx, c)
+	stored, err := storage.OpenBackups(ctx, c)
 	if err == nil {
 		defer func() { _ = stored.Close() }() // Nothing was written.
 		sel := backup.Selector{ClusterID: selection.cluster, IgnoreGuests: selection.ignoreRecovered}
@@ -89,7 +89,7 @@ func (o snapshotRestoreOptions) sourceConfig(ctx context.Context, c *config.Conf
 	if !hasReplicaCopy(c, o.src) || o.cluster == "" {
 		return nil, &usageError{text: "--from-replica requires a replica section, --cluster, and latest or NAME as the source"}
 	}
-	source, err := server.ReplicaAsPrimary(ctx, c, o.cluster)
+	source, err := storage.ReplicaAsPrimary(ctx, c, o.cluster)
 	if err != nil {
 		return nil, fmt.Errorf("open the replica: %w", err)
 	}
@@ -178,7 +178,7 @@ func expectCopiedLog(s *backup.Snapshot, m replica.Marker) {
 }
 
 // prepareForReplica changes a loaded state as a failover would, if the configured store is its replica. Otherwise it returns nil.
-func prepareForReplica(ctx context.Context, store *server.OfflineStore, state *kv.Store, l *backup.Loaded) (*standby.Missing, error) {
+func prepareForReplica(ctx context.Context, store *storage.OfflineStore, state *kv.Store, l *backup.Loaded) (*standby.Missing, error) {
 	if isReplica, err := store.IsReplicaOf(ctx, l.System.GetClusterId()); err != nil || !isReplica {
 		return nil, err
 	}
@@ -187,7 +187,7 @@ func prepareForReplica(ctx context.Context, store *server.OfflineStore, state *k
 
 // finishRestoreFromReplica checks every layer. The layers of the last pushes may be missing, but others only with acceptMissing.
 func (a *app) finishRestoreFromReplica(
-	ctx context.Context, into *cluster.Restoration, store *server.OfflineStore, restored *restoredSnapshot, acceptMissing bool,
+	ctx context.Context, into *cluster.Restoration, store *storage.OfflineStore, restored *restoredSnapshot, acceptMissing bool,
 ) error {
 	if err := a.markMissingLayers(ctx, into, store, restored); err != nil {
 		return err
@@ -214,7 +214,7 @@ func (a *app) finishRestoreFromReplica(
 
 // checkLayersIfNeeded marks the missing layers as lost if that was requested, or if the store may be older than the restored state.
 func (a *app) checkLayersIfNeeded(
-	ctx context.Context, from *openedSnapshot, into *cluster.Restoration, store *server.OfflineStore, r *restoredSnapshot, requested bool,
+	ctx context.Context, from *openedSnapshot, into *cluster.Restoration, store *storage.OfflineStore, r *restoredSnapshot, requested bool,
 ) error {
 	own, err := from.OwnPart(ctx, r.Index)
 	if err != nil || (own == r.Index && !requested) {

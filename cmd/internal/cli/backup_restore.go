@@ -17,7 +17,7 @@ import (
 	"github.com/pontoon-registry/pontoon/cluster/owner"
 	"github.com/pontoon-registry/pontoon/cluster/standby"
 	"github.com/pontoon-registry/pontoon/cmd/config"
-	"github.com/pontoon-registry/pontoon/cmd/internal/server"
+	"github.com/pontoon-registry/pontoon/cmd/internal/storage"
 	"github.com/pontoon-registry/pontoon/meta/units"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
@@ -117,7 +117,7 @@ func (a *app) restoreSnapshot(ctx context.Context, opts snapshotRestoreOptions) 
 		return fmt.Errorf("create cluster.datadir: %w", err)
 	}
 	log := slog.New(slog.DiscardHandler)
-	store, err := server.OpenOfflineStore(ctx, c.Config)
+	store, err := storage.OpenOfflineStore(ctx, c.Config)
 	if err != nil {
 		return err
 	}
@@ -234,7 +234,7 @@ func (r *restoredSnapshot) checkLayersKept(ctx context.Context, m owner.Mark, ac
 const markLostBatchSize = 500
 
 // markMissingLayers checks every layer, marks the missing ones as lost, and records them in restored.
-func (a *app) markMissingLayers(ctx context.Context, into *cluster.Restoration, s *server.OfflineStore, restored *restoredSnapshot) error {
+func (a *app) markMissingLayers(ctx context.Context, into *cluster.Restoration, s *storage.OfflineStore, restored *restoredSnapshot) error {
 	v, line := into.View(), a.startProgress()
 	defer v.Close()
 	defer line.end()

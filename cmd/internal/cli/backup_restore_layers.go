@@ -10,14 +10,14 @@ import (
 	"github.com/pontoon-registry/pontoon/cluster/backup"
 	"github.com/pontoon-registry/pontoon/cluster/owner"
 	"github.com/pontoon-registry/pontoon/cmd/config"
-	"github.com/pontoon-registry/pontoon/cmd/internal/server"
+	"github.com/pontoon-registry/pontoon/cmd/internal/storage"
 	"github.com/pontoon-registry/pontoon/cmd/verb"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
 // checkStoreMayBeFilled returns the owner of the store. It fails if that is a cluster other than the backed-up one, whose system
 // row is s, or its predecessor.
-func checkStoreMayBeFilled(ctx context.Context, store *server.OfflineStore, s *metav1.System) (string, error) {
+func checkStoreMayBeFilled(ctx context.Context, store *storage.OfflineStore, s *metav1.System) (string, error) {
 	id, _, err := store.OwnerMark(slog.New(slog.DiscardHandler)).Owner(ctx)
 	if err != nil || id == "" || id == s.GetClusterId() || id == s.GetRestored().GetClusterId() {
 		return id, err
@@ -30,7 +30,7 @@ func checkStoreMayBeFilled(ctx context.Context, store *server.OfflineStore, s *m
 // restoreLayers fills the store from a self-contained backup. Unless acceptMissing is set, it fails if a needed layer is missing or
 // damaged.
 func (a *app) restoreLayers(
-	ctx context.Context, dir *backup.Directory, into *cluster.Restoration, store *server.OfflineStore, acceptMissing bool,
+	ctx context.Context, dir *backup.Directory, into *cluster.Restoration, store *storage.OfflineStore, acceptMissing bool,
 ) (*layerTally, error) {
 	v := into.View()
 	defer v.Close()
@@ -50,7 +50,7 @@ func (a *app) restoreLayers(
 
 // claimFilledStore gives a store without an owner to the restored cluster, and reports whether it did. It runs after the restore has
 // finished, so that an interrupted restore leaves no marker that would reject the next attempt.
-func (a *app) claimFilledStore(ctx context.Context, store *server.OfflineStore, s *metav1.System) bool {
+func (a *app) claimFilledStore(ctx context.Context, store *storage.OfflineStore, s *metav1.System) bool {
 	claimed, err := store.OwnerMark(slog.New(slog.DiscardHandler)).ClaimRestored(ctx, s)
 	if err != nil {
 		verb.Warn(a.err, []string{fmt.Sprintf("%v: once the node runs, `pontoon gc status` shows what to do", err)})

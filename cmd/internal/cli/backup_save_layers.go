@@ -11,7 +11,7 @@ import (
 	"github.com/pontoon-registry/pontoon/blobs/crypt"
 	"github.com/pontoon-registry/pontoon/cluster/backup"
 	"github.com/pontoon-registry/pontoon/cmd/config"
-	"github.com/pontoon-registry/pontoon/cmd/internal/server"
+	"github.com/pontoon-registry/pontoon/cmd/internal/storage"
 	"github.com/pontoon-registry/pontoon/cmd/verb"
 	"github.com/pontoon-registry/pontoon/meta"
 	"github.com/pontoon-registry/pontoon/meta/units"
@@ -162,7 +162,7 @@ func (a *app) downloadState(
 func (a *app) saveLayers(
 	ctx context.Context, c *config.Config, dir *backup.Directory, v *meta.View, opts snapshotSaveOptions,
 ) (_ *layerTally, err error) {
-	stores, err := server.OpenExistingOfflineStore(ctx, c)
+	stores, err := storage.OpenExistingOfflineStore(ctx, c)
 	if err != nil {
 		return nil, err
 	}

@@ -20,7 +20,7 @@ import (
 	"github.com/pontoon-registry/pontoon/blobs/crypt"
 	"github.com/pontoon-registry/pontoon/cluster/backup"
 	"github.com/pontoon-registry/pontoon/cmd/config"
-	"github.com/pontoon-registry/pontoon/cmd/internal/server"
+	"github.com/pontoon-registry/pontoon/cmd/internal/storage"
 	"github.com/pontoon-registry/pontoon/cmd/verb"
 )
 
@@ -128,17 +128,17 @@ func parseRestoreTarget(s string, now time.Time) (backup.Target, error) {
 // openSnapshotSource opens the location that SRC names, without reading a snapshot.
 func openSnapshotSource(ctx context.Context, c *config.Config, src string) (*snapshotSource, error) {
 	s := &snapshotSource{close: func() error { return nil }}
-	var stored server.StoredBackups
+	var stored storage.StoredBackups
 	var err error
 	switch {
 	case src == latestSource:
-		stored, err = server.OpenBackups(ctx, c)
+		stored, err = storage.OpenBackups(ctx, c)
 	case snapshotName.MatchString(src):
 		if _, selected, ok := splitArchivePath(src); ok {
 			s.selector = selected
 		}
 		s.selector.Name = src
-		stored, err = server.OpenBackups(ctx, c)
+		stored, err = storage.OpenBackups(ctx, c)
 	case bucketDriverOf(src) != "":
 		stored, s.selector, err = openBucketSource(ctx, c, src)
 	default:
@@ -164,21 +164,21 @@ func bucketDriverOf(src string) string {
 
 // openBucketSource opens SCHEME://BUCKET/PREFIX. All other settings come from the driver's section in backup, which defaults
 // to that in storage.
-func openBucketSource(ctx context.Context, c *config.Config, src string) (server.StoredBackups, backup.Selector, error) {
+func openBucketSource(ctx context.Context, c *config.Config, src string) (storage.StoredBackups, backup.Selector, error) {
 	u, err := url.Parse(src)
 	if err != nil || u.Host == "" {
 		scheme, _, _ := strings.Cut(src, "://")
 		message := fmt.Sprintf("got %q, expected %s://BUCKET or %[2]s://BUCKET/PREFIX", src, scheme)
-		return server.StoredBackups{}, backup.Selector{}, &usageError{text: message}
+		return storage.StoredBackups{}, backup.Selector{}, &usageError{text: message}
 	}
 	root, sel, _ := splitArchivePath(strings.Trim(u.Path, "/"))
-	stored, err := server.OpenBucketArchive(ctx, c.Backup.Bucket(bucketDriverOf(src)).At(u.Host, root))
+	stored, err := storage.OpenBucketArchive(ctx, c.Backup.Bucket(bucketDriverOf(src)).At(u.Host, root))
 	return stored, sel, err
 }
 
 // openPath opens a file or a directory, and returns it if it is a backup location. It checks that the path exists, because opening
 // a store would create it.
-func (s *snapshotSource) openPath(ctx context.Context, src string) (none server.StoredBackups, _ error) {
+func (s *snapshotSource) openPath(ctx context.Context, src string) (none storage.StoredBackups, _ error) {
 	root, sel, _ := splitArchivePath(filepath.ToSlash(src))
 	info, err := os.Stat(src)
 	if err != nil {
@@ -197,7 +197,7 @@ func (s *snapshotSource) openPath(ctx context.Context, src string) (none server.
 		return none, nil
 	}
 	s.selector = sel
-	return server.OpenDirectoryArchive(ctx, filepath.FromSlash(cmp.Or(root, ".")))
+	return storage.OpenDirectoryArchive(ctx, filepath.FromSlash(cmp.Or(root, ".")))
 }
 
 // snapshotSourceHelp explains SRC in the help of the snapshot commands.

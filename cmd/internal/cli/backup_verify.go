@@ -15,7 +15,7 @@ import (
 	"github.com/pontoon-registry/pontoon/cluster/backup"
 	"github.com/pontoon-registry/pontoon/cluster/standby"
 	"github.com/pontoon-registry/pontoon/cmd/config"
-	"github.com/pontoon-registry/pontoon/cmd/internal/server"
+	"github.com/pontoon-registry/pontoon/cmd/internal/storage"
 	"github.com/pontoon-registry/pontoon/cmd/verb"
 	"github.com/pontoon-registry/pontoon/meta"
 	"github.com/pontoon-registry/pontoon/meta/kv"
@@ -133,7 +133,7 @@ func (a *app) verifySource(ctx context.Context, c *config.Config, opts snapshotV
 
 // verifyReplicaCopy adds the replica's copy of the backup to result. It returns an error if the copy could not be checked.
 func (a *app) verifyReplicaCopy(ctx context.Context, c *config.Config, opts snapshotVerifyOptions, result *snapshotVerification) error {
-	c, err := server.ReplicaAsPrimary(ctx, c, result.State.Cluster)
+	c, err := storage.ReplicaAsPrimary(ctx, c, result.State.Cluster)
 	if err != nil {
 		return err
 	}
@@ -160,7 +160,7 @@ func (a *app) verifyReplicaCopy(ctx context.Context, c *config.Config, opts snap
 }
 
 func (a *app) verifyLayers(ctx context.Context, c *config.Config, l *temporaryState, deep bool, result *snapshotVerification) (err error) {
-	s, err := server.OpenOfflineStore(ctx, c)
+	s, err := storage.OpenOfflineStore(ctx, c)
 	if err != nil {
 		return err
 	}

@@ -11,7 +11,7 @@ import (
 	"github.com/pontoon-registry/pontoon/cluster"
 	"github.com/pontoon-registry/pontoon/cluster/backup"
 	"github.com/pontoon-registry/pontoon/cmd/config"
-	"github.com/pontoon-registry/pontoon/cmd/internal/server"
+	"github.com/pontoon-registry/pontoon/cmd/internal/storage"
 	"github.com/pontoon-registry/pontoon/meta"
 	"github.com/pontoon-registry/pontoon/meta/kv"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
@@ -41,7 +41,7 @@ func (a *app) replayBackups(ctx context.Context, c *config.Config, r *cluster.Re
 func notReplayed(err error) error { return fmt.Errorf("%w: %w", cluster.ErrNotReplayed, err) }
 
 func (a *app) replayReplica(ctx context.Context, c *config.Config, r *cluster.Recovery) error {
-	source, err := server.ReplicaAsPrimary(ctx, c, r.ClusterID)
+	source, err := storage.ReplicaAsPrimary(ctx, c, r.ClusterID)
 	if err != nil {
 		return notReplayed(fmt.Errorf("open the replica: %w", err))
 	}
@@ -59,7 +59,7 @@ func (a *app) replayLocation(ctx context.Context, c *config.Config, r *cluster.R
 	if err != nil {
 		return notReplayed(err)
 	}
-	stored, err := server.OpenBackups(ctx, c)
+	stored, err := storage.OpenBackups(ctx, c)
 	if err != nil {
 		return notReplayed(err)
 	}

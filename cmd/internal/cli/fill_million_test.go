@@ -21,7 +21,7 @@ import (
 	"github.com/pontoon-registry/pontoon/api/metrics"
 	"github.com/pontoon-registry/pontoon/cluster"
 	"github.com/pontoon-registry/pontoon/cmd/config"
-	"github.com/pontoon-registry/pontoon/cmd/internal/server"
+	"github.com/pontoon-registry/pontoon/cmd/internal/storage"
 	"github.com/pontoon-registry/pontoon/meta"
 	"github.com/pontoon-registry/pontoon/meta/kv"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
@@ -135,7 +135,7 @@ func bootstrapCluster(t testing.TB, c *config.Config) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	store, err := server.OpenOfflineStore(t.Context(), c)
+	store, err := storage.OpenOfflineStore(t.Context(), c)
 	if err != nil {
 		t.Fatal(err)
 	}

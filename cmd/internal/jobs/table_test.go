@@ -11,6 +11,9 @@ import (
 	"testing"
 )
 
+// serverDirs are the packages that connect the components of a node.
+var serverDirs = []string{"../server", "../storage", "../recovery/checks"}
+
 // inspect calls visit for every syntax node in the functions of a package, except its tests.
 func inspect(t *testing.T, dir string, visit func(function string, n ast.Node)) {
 	t.Helper()
@@ -67,7 +70,7 @@ func jobName(n ast.Node) string {
 
 func TestTheTableDescribesExactlyTheRegisteredJobs(t *testing.T) {
 	registered := map[string]string{collection: "cluster.go Collect"}
-	for _, dir := range []string{"../server", "../../../cluster"} {
+	for _, dir := range append([]string{"../../../cluster"}, serverDirs...) {
 		inspect(t, dir, func(function string, n ast.Node) {
 			addElementTypes(n)
 			name := jobName(n)
@@ -110,25 +113,25 @@ func addElementTypes(n ast.Node) {
 	}
 }
 
-// notJobs has the number of goroutines that are not background jobs, by the function of package server that starts them.
+// notJobs has the number of goroutines that are not background jobs, by the function in serverDirs that starts them.
 var notJobs = map[string]int{
-	"shutdown.go run":            8, // Raft, the admin socket, and the steps of startup and shutdown
-	"shutdown.go startJobs":      1, // the registered jobs
-	"shutdown_watchdog.go watch": 1,
-	"standby.go serveStandby":    1, // the whole server
-	"startup_full_disk.go run":   5, // the listeners of a node that cannot start
+	"shutdown.go run":          8, // Raft, the admin socket, and the steps of startup and shutdown
+	"components.go startJobs":  1, // the registered jobs
+	"shutdown.go watch":        1,
+	"standby.go serveStandby":  1, // the whole server
+	"startup_full_disk.go run": 5, // the listeners of a node that cannot start
 
 	// These run inside a registered job.
-	"gc.go registerJob":                 1,
-	"regions_push.go copyUncommitted":   1,
-	"standby_join.go findListener":      1,
-	"store_identity.go queryPeerStores": 1,
-	"store_roles.go restarting":         1,
+	"gc.go registerJob":                1,
+	"regions_write.go copyUncommitted": 1,
+	"standby.go findListener":          1,
+	"identity.go queryPeerStores":      1,
+	"roles.go Restarting":              1,
 }
 
 func TestTheServerRegistersEveryJobThatItStarts(t *testing.T) {
 	found := map[string]int{}
-	inspect(t, "../server", func(function string, n ast.Node) {
+	count := func(function string, n ast.Node) {
 		switch n := n.(type) {
 		case *ast.GoStmt:
 			found[function]++
@@ -137,7 +140,10 @@ func TestTheServerRegistersEveryJobThatItStarts(t *testing.T) {
 				found[function]++
 			}
 		}
-	})
+	}
+	for _, dir := range serverDirs {
+		inspect(t, dir, count)
+	}
 	for function, n := range found {
 		if n > notJobs[function] {
 			t.Errorf("%s starts %d unregistered goroutines, want %d: start a job with addNodeJob or addLeaderJob", function, n, notJobs[function])

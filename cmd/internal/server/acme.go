@@ -12,7 +12,7 @@ func (r *registry) openACME(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	c.Ledger, c.Sealer = r.ledger, r.trust
+	c.Ledger, c.Sealer = r.ledger, r.secrets.trust
 	r.acme = acme.Open(ctx, c)
 	addLeaderJob(r.node, "acme", r.acme.Lead)
 	return nil

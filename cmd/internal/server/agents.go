@@ -2,20 +2,26 @@ package server
 
 import (
 	"context"
-	"fmt"
-	"io"
-
-	"google.golang.org/grpc"
+	"errors"
+	"net/http"
+	"slices"
 
 	"github.com/pontoon-registry/pontoon/api/oci"
-	"github.com/pontoon-registry/pontoon/blobs"
-	"github.com/pontoon-registry/pontoon/cluster/transport"
+	"github.com/pontoon-registry/pontoon/cmd/config"
 	"github.com/pontoon-registry/pontoon/cmd/internal/p2p/agentapi"
 	"github.com/pontoon-registry/pontoon/cmd/internal/p2p/fleet"
 	"github.com/pontoon-registry/pontoon/cmd/internal/p2p/grant"
+	"github.com/pontoon-registry/pontoon/cmd/internal/pod"
 	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/policy"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
+
+// agents serves the agents of peer-to-peer distribution. Its fields are nil unless agents are enabled.
+type agents struct {
+	api   *agentapi.API
+	fleet *fleet.Fleet
+}
 
 // openAgents creates the API for agents if they are enabled, and adds its redirects to ociConfig.
 func (r *registry) openAgents(ociConfig *oci.Config) {
@@ -23,32 +29,29 @@ func (r *registry) openAgents(ociConfig *oci.Config) {
 		return
 	}
 	c := agentapi.Config{
-		Signer: grant.NewSigner(r.grantSecrets), MinSize: r.cfg.Agents.MinSize, Enroll: r.cfg.Agents.Enroll,
-		OpenLayer: r.openLayerForAgent, Sent: r.metrics.Sent, Log: r.log,
+		Signer: grant.NewSigner(r.secrets.grantSecrets), MinSize: r.cfg.Agents.MinSize, Enroll: r.cfg.Agents.Enroll,
+		OpenLayer: r.storage.OpenLayerForAgent, Sent: r.metrics.Sent, Log: r.log,
 		Nodes: r.trackerNodes,
 	}
 	if r.cfg.Auth.Login() {
 		c.Login = r.agentLogin()
 	}
-	host := r.node.Transport()
-	if host != nil {
-		c.Dial = func(id string) (grpc.ClientConnInterface, error) { return host.Conn(id, transport.Bulk) }
+	c.Dial = bulkDialer(r.node)
+	r.agents.api = agentapi.New(c)
+	if host := r.node.Transport(); host != nil {
+		r.agents.api.RegisterTracker(host.Registrar())
 	}
-	r.agents = agentapi.New(c)
-	if host != nil {
-		r.agents.RegisterTracker(host.Registrar())
-	}
-	ociConfig.AgentRedirect = r.agents.Redirect
+	ociConfig.AgentRedirect = r.agents.api.Redirect
 }
 
 // openFleet creates the list of agents and the leader jobs for preheating, if agents are enabled.
 func (r *registry) openFleet(context.Context) error {
-	if r.agents == nil {
+	if r.agents.api == nil {
 		return nil
 	}
 	c := fleet.Config{
-		Ticket: r.agents.Ticket, Pull: r.oci.PullImage, MinSize: r.cfg.Agents.MinSize,
-		Ledger: r.ledger, Audit: r.audit.Record, Draining: r.draining, Log: r.log, Allowed: r.pause().Check,
+		Ticket: r.agents.api.Ticket, Pull: r.oci.PullImage, MinSize: r.cfg.Agents.MinSize,
+		Ledger: r.ledger, Audit: r.audit.Record, Draining: r.shutdown.draining, Log: r.log, Allowed: r.pause().Check,
 		Leader: func() string {
 			if id := r.node.LeaderID(); id != r.node.ID() {
 				return id
@@ -59,27 +62,25 @@ func (r *registry) openFleet(context.Context) error {
 	for _, rule := range r.cfg.Agents.Rules {
 		c.Rules = append(c.Rules, fleet.Rule(rule))
 	}
-	host := r.node.Transport()
-	if host != nil {
-		c.Dial = func(id string) (grpc.ClientConnInterface, error) { return host.Conn(id, transport.Bulk) }
+	c.Dial = bulkDialer(r.node)
+	r.agents.fleet = fleet.New(c)
+	r.adminConfig.Agents = r.agents.fleet
+	if host := r.node.Transport(); host != nil {
+		r.agents.fleet.Register(host.Registrar())
 	}
-	r.fleet = fleet.New(c)
-	if host != nil {
-		r.fleet.Register(host.Registrar())
-	}
-	addLeaderJob(r.node, "agents", r.fleet.Lead)
+	addLeaderJob(r.node, "agents", r.agents.fleet.Lead)
 	if len(c.Rules) > 0 {
-		addLeaderJob(r.node, "preheat", r.fleet.RunRules)
+		addLeaderJob(r.node, "preheat", r.agents.fleet.RunRules)
 	}
-	return r.metrics.WatchFleet(r.fleet.Stats)
+	return r.metrics.WatchFleet(r.agents.fleet.Stats)
 }
 
 // runFleet delivers the reports of agents to the leader until ctx is done.
-func (r *registry) runFleet(ctx context.Context) error {
-	if r.fleet == nil {
+func (a *agents) runFleet(ctx context.Context) error {
+	if a.fleet == nil {
 		return nil
 	}
-	return r.fleet.Run(ctx)
+	return a.fleet.Run(ctx)
 }
 
 // trackerNodes returns the IDs of this node and the other members. It does not use gossip, in which nodes disagree for a while
@@ -98,29 +99,31 @@ func (r *registry) trackerNodes(ctx context.Context) (self string, others []stri
 	return self, others
 }
 
-// grantSecrets returns one key for each cluster secret.
-func (r *registry) grantSecrets() (secrets [][]byte) {
-	for _, k := range r.trust.TokenKeys() {
-		secrets = append(secrets, k.Key)
-	}
-	return secrets
-}
+// agentAudience is the audience of the service account tokens that the Helm chart gives to agents.
+const agentAudience = "pontoon-agent"
 
-// openLayerForAgent reads a layer from offset to its end, through the node's cache. A fill from another node would halve the
-// rate of the whole swarm, because that node's link would carry the layer to this node as well as a stripe to an agent.
-func (r *registry) openLayerForAgent(ctx context.Context, digest string, offset int64) (io.ReadCloser, error) {
-	layers := CacheLayers{
-		Ledger:    r.ledger,
-		Store:     r.clientStore,
-		StoreName: r.store.name,
-		Other:     importedStores{r}.Source,
+// agentLogin returns the function that authenticates enrollments. If agents.enroll lists a Kubernetes service account, it also
+// accepts service account tokens. No other API accepts them, so such a login cannot read an image.
+func (r *registry) agentLogin() func(*http.Request) (policy.Identity, error) {
+	hasAccounts := slices.ContainsFunc(r.cfg.Agents.Enroll, config.IsServiceAccount)
+	reviewer := pod.NewTokenReviewer(agentAudience, r.process.Getenv)
+	return func(req *http.Request) (policy.Identity, error) {
+		_, token, _ := req.BasicAuth()
+		if !hasAccounts || !reviewer.Handles(token) {
+			return r.auth.Authorize(req)
+		}
+		user, err := reviewer.Review(req.Context(), token)
+		switch {
+		case errors.Is(err, pod.ErrInvalidToken):
+			return policy.Identity{}, meta.Refuse(metav1.Kind_KIND_UNAUTHENTICATED, metav1.Noun_NOUN_UNSPECIFIED, "%v", err)
+		case err != nil:
+			// The agent's response omits the cause.
+			r.log.WarnContext(req.Context(), "cannot verify the service account token of an agent", "error", err)
+			return policy.Identity{}, err
+		case !config.IsServiceAccount(user):
+			return policy.Identity{}, meta.Refuse(metav1.Kind_KIND_UNAUTHENTICATED, metav1.Noun_NOUN_UNSPECIFIED,
+				"the token is not a service account's")
+		}
+		return policy.Identity{Subject: user}, nil
 	}
-	layer, err := layers.find(ctx, digest)
-	if meta.KindOf(err) == metav1.Kind_KIND_UNKNOWN {
-		return nil, fmt.Errorf("%w: %w", blobs.ErrNotFound, err)
-	}
-	if err != nil {
-		return nil, err
-	}
-	return r.cache.OpenWithoutPeers(ctx, layer, offset, layer.Size-offset)
 }

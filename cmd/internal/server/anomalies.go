@@ -17,21 +17,22 @@ func (r *registry) openAnomalies(context.Context) error {
 		return err
 	}
 	c.Ledger, c.Audit, c.Log = r.ledger, r.audit, r.log
-	r.anomalies = anomaly.New(c)
+	job := anomaly.New(c)
+	r.adminConfig.Anomalies = job
 	if c.Enabled {
-		addLeaderJob(r.node, "anomaly", r.anomalies.Run)
+		addLeaderJob(r.node, "anomaly", job.Run)
 	}
-	return r.metrics.WatchAnomalies(r.anomalyStats)
+	return r.metrics.WatchAnomalies(func() metrics.AnomalyStats { return anomalyStats(job, r.ledger) })
 }
 
-func (r *registry) anomalyStats() metrics.AnomalyStats {
+func anomalyStats(job *anomaly.Job, ledger meta.Ledger) metrics.AnomalyStats {
 	var state *metav1.AnomalyState
 	// Without a state, detection is behind.
-	_ = r.ledger.View(context.Background(), meta.Read{Local: true}, func(v *meta.View) (err error) {
+	_ = ledger.View(context.Background(), meta.Read{Local: true}, func(v *meta.View) (err error) {
 		state, err = v.AnomalyState()
 		return err
 	})
-	out := metrics.AnomalyStats{Behind: r.anomalies.Behind(state)}
+	out := metrics.AnomalyStats{Behind: job.Behind(state)}
 	for _, name := range anomaly.RuleNames() {
 		rule := metrics.AnomalyRuleStats{Name: name}
 		for _, total := range state.GetTotals() {

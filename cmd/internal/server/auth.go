@@ -16,7 +16,7 @@ func (r *registry) openAuth(context.Context) (err error) {
 	}
 	c := r.cfg.ForAuth(r.metrics, r.log)
 	c.Elsewhere = r.providers.Elsewhere
-	c.Ledger, c.Keys, c.Sealer = r.ledger, r.trust.TokenKeys, r.trust
+	c.Ledger, c.Keys, c.Sealer = r.ledger, r.secrets.trust.TokenKeys, r.secrets.trust
 	if r.isMember() {
 		c.NodeID, c.Provision = r.node.ID(), r.personalProjects()
 	} else {

@@ -89,7 +89,7 @@ func localUsersNode(b *testing.B) *registry {
 	var users []*metav1.ImportedUser
 	for i := 1; i < benchUsers; i++ {
 		user := &metav1.ImportedUser{Subject: fmt.Sprint("user:u", i)}
-		if user.Password, err = auth.SealHash(node.trust, user.GetSubject(), hash); err != nil {
+		if user.Password, err = auth.SealHash(node.secrets.trust, user.GetSubject(), hash); err != nil {
 			b.Fatal(err)
 		}
 		users = append(users, user)
@@ -114,7 +114,7 @@ func pushAsUser(b *testing.B, node *registry) {
 func sendAsUser(b *testing.B, node *registry, user int, method, path, body string) {
 	r, w := httptest.NewRequest(method, "/v2/bench/reads/"+path, strings.NewReader(body)), httptest.NewRecorder()
 	r.SetBasicAuth(fmt.Sprint("u", user), benchPassword)
-	node.server.ServeHTTP(w, r)
+	node.listener.server.ServeHTTP(w, r)
 	if w.Code/100 != 2 {
 		b.Fatalf("%s %s: %d %s", method, path, w.Code, w.Body)
 	}

@@ -21,7 +21,7 @@ import (
 //
 //test:bench
 func BenchmarkRead(b *testing.B) {
-	node := benchNode(b, "").server
+	node := benchNode(b, "").listener.server
 	empty := fmt.Sprintf("sha256:%x", sha256.Sum256([]byte("{}")))
 	manifest := `{"schemaVersion":2,"mediaType":"application/vnd.oci.image.manifest.v1+json","artifactType":"bench/read","layers":[],` +
 		`"config":{"mediaType":"application/vnd.oci.empty.v1+json","size":2,"digest":"` + empty + `"},` +
@@ -94,7 +94,7 @@ cluster: {datadir: %s}
 		b.Fatal(err)
 	}
 	ready, ended := make(chan struct{}), make(chan error, 1)
-	r.onReady = func(string) { close(ready) }
+	r.listener.onReady = func(string) { close(ready) }
 	go func() { ended <- r.run(ctx) }()
 	select {
 	case <-ready:

@@ -1,6 +1,12 @@
 package server
 
-import "context"
+import (
+	"context"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/pontoon-registry/pontoon/meta/health"
+)
 
 // component is one part of the server.
 type component struct {
@@ -22,41 +28,24 @@ const (
 
 // components describes the server. Both a cluster member and a standby are built from this list, in its order. The settings of
 // a component that a standby lacks are listed in cmd/config/keys_standby.go.
-func (r *registry) components() []component {
+func (r *registry) components(kind scope) []component {
 	return []component{
 		// Storage and metadata.
 		{onBoth, r.openTrust, func() { r.addNodeJob(untilShutdown, "reload", r.runReloader) }},
-		{onBoth, r.openStore, func() { r.addNodeJob(untilShutdown, "store", r.store.health.run) }},
+		{onBoth, r.openStores(kind), func() { r.addNodeJob(untilShutdown, "store", r.stores.First.WatchHealth) }},
 		{onMember, r.resumeFailover, nil},
-		{onMember, r.openStoreRoles, func() { r.addNodeJob(untilShutdown, "store-roles", r.watchStoreRoles) }},
-		{onMember, r.openRegionStores, nil},
 		{onMember, r.openNode, nil},
-		{onMember, r.stopRewritingMarkers, nil},
-		{onMember, r.openRegions, r.addRegionJobs},
+		{onMember, r.joinStores, r.addStorageJobs},
 		{onMember, r.openJoins, nil},
 		{onStandby, r.openStandby, func() {
 			r.addNodeJob(untilDrained, "standby", r.standby.follow)
-			r.addNodeJob(untilShutdown, "standby-join", r.watchOwnCluster)
+			r.addNodeJob(untilShutdown, "standby-join", r.standby.watchOwnCluster)
 		}},
-		{onMember, r.checkStore, nil},
-		{onMember, r.openBatch, func() { r.addNodeJob(untilShutdown, "gc-seal", r.runSeals) }},
-		{onMember, r.openLegacyStores, func() { r.addNodeJob(untilShutdown, "imported-stores", r.legacyStores.Run) }},
 
 		// Jobs that need only storage and Raft.
-		{onMember, r.openGC, func() {
-			r.addNodeJob(untilShutdown, "store-identity", r.storeIdentity.Run)
-			r.addNodeJob(untilShutdown, "store-owner", r.gc.watch)
-		}},
 		{onMember, r.openLifecycle, nil},
 		{onMember, r.openACME, nil},
-		{onMember, r.openBackups, nil},
-		{onMember, r.openReplica, func() {
-			if r.hasReplica() {
-				r.addNodeJob(untilShutdown, "second-store", r.roles.stores[1].health.run)
-				r.addNodeJob(untilShutdown, "replica-watch", r.roles.restarting(r.runReplica))
-			}
-		}},
-		{onMember, r.openScrub, nil},
+		{onMember, r.openChecks, nil},
 		{onMember, r.openAudit, func() { r.addNodeJob(untilLast, "audit", r.audit.Run) }},
 		{onMember, r.openAnomalies, nil},
 		{onMember, r.openRemotes, nil},
@@ -73,30 +62,30 @@ func (r *registry) components() []component {
 		{onMember, r.openWebhooks, func() { r.addNodeJob(untilDrained, "pull-events", r.notifier.Run) }},
 		{onBoth, r.configureOCI, nil},
 		{onMember, r.openLayers, func() {
-			r.addNodeJob(untilDrained, "layer-cache", r.cache.Run)
-			r.addNodeJob(untilDrained, "proxy-fetch", r.proxy.Run)
+			r.addNodeJob(untilDrained, "layer-cache", r.storage.Cache.Run)
+			r.addNodeJob(untilDrained, "proxy-fetch", r.ociConfig.Proxy.Run)
 		}},
 		{onStandby, r.openReplicatedLayers, func() { r.addNodeJob(untilShutdown, "standby-layers", r.standby.WatchLayers) }},
 		{onBoth, r.openOCI, nil},
 		{onMember, r.openAdminOCI, func() {
 			r.addNodeJob(untilDrained, "pull-counts", r.oci.Run)
-			r.addNodeJob(untilDrained, "local-pull-counts", r.adminOCI.Run)
+			r.addNodeJob(untilDrained, "local-pull-counts", r.adminSocket.oci.Run)
 		}},
-		{onMember, r.openFleet, func() { r.addNodeJob(untilShutdown, "agent-tracker", r.runFleet) }},
+		{onMember, r.openFleet, func() { r.addNodeJob(untilShutdown, "agent-tracker", r.agents.runFleet) }},
 		{onMember, r.openVerifier, nil},
-		{onMember, r.openScans, func() { r.addNodeJob(untilShutdown, "security-overview", r.prepareOverview) }},
-		{onMember, r.openPackages, func() { r.addNodeJob(untilDrained, "packages", r.packages.Run) }},
+		{onMember, r.openScans, nil},
+		{onMember, r.openPackages, nil},
 		{onMember, r.openJira, nil},
 		{onMember, r.openMirrors, nil},
-		{onMember, r.openComplianceStats, nil},
 
 		// Monitoring and listeners.
 		{onBoth, r.openHealth, nil},
 		{onBoth, r.registerMetrics, func() { r.addNodeJob(untilShutdown, "traces", r.process.tracing.Run) }},
 		{onMember, r.registerMemberMetrics, nil},
-		{onMember, r.openRegionStatus, nil},
+		{onMember, r.openStatus, nil},
 		{onMember, r.openDoctor, nil},
 		{onBoth, r.configureServer, func() { r.addNodeJob(untilShutdown, "settings", r.watchOwnSettings) }},
+		{onMember, r.openDenials, nil},
 		{onMember, r.openMemberRoutes, nil},
 		{onStandby, r.openStandbyRoutes, nil},
 		{onBoth, r.openServer, func() { r.addNodeJob(untilShutdown, "certificates", r.watchCertificates) }},
@@ -124,5 +113,21 @@ const (
 
 // addNodeJob registers a job. Call it before the node runs.
 func (r *registry) addNodeJob(l lifetime, name string, run func(context.Context) error) {
-	r.nodeJobs = append(r.nodeJobs, nodeJob{l, name, func(ctx context.Context) error { return r.pause().Job(name, run)(ctx) }})
+	pausable := func(ctx context.Context) error { return r.pause().Job(name, run)(ctx) }
+	r.jobs.nodeJobs = append(r.jobs.nodeJobs, nodeJob{l, name, pausable})
+}
+
+// jobRunner runs the node jobs, and records the health of all jobs.
+type jobRunner struct {
+	nodeJobs []nodeJob
+	health   health.Registry
+}
+
+// startJobs runs the node jobs of one lifetime in group, and records their health.
+func (j *jobRunner) startJobs(ctx context.Context, group *errgroup.Group, l lifetime) {
+	for _, job := range j.nodeJobs {
+		if job.lifetime == l {
+			group.Go(func() error { return j.health.Run(ctx, job.name, false, job.run) })
+		}
+	}
 }

@@ -18,7 +18,6 @@ import (
 
 	"github.com/pontoon-registry/pontoon/api"
 	"github.com/pontoon-registry/pontoon/api/auth"
-	"github.com/pontoon-registry/pontoon/api/metrics"
 	"github.com/pontoon-registry/pontoon/blobs/crypt"
 	"github.com/pontoon-registry/pontoon/blobs/mem"
 	"github.com/pontoon-registry/pontoon/blobs/testport"
@@ -26,6 +25,7 @@ import (
 	"github.com/pontoon-registry/pontoon/cluster/replica"
 	"github.com/pontoon-registry/pontoon/cmd/config"
 	"github.com/pontoon-registry/pontoon/cmd/internal/doctor"
+	"github.com/pontoon-registry/pontoon/cmd/internal/storage"
 )
 
 // standbySite is the folder of a standby node, with its secret and stores.
@@ -60,23 +60,23 @@ storage: {filesystem: {rootdirectory: DIR/first, shared: true}}
 replica: {filesystem: {rootdirectory: DIR/second, shared: true}}
 ` + settings
 	c := parseConfig(s.T, strings.ReplaceAll(body, "DIR", s.dir), env...)
-	r := newRegistry(c.Config, testProcess(), nil, slog.New(slog.DiscardHandler))
-	r.settings.First = c
+	r := newRegistry(c.Config, testProcess(), slog.New(slog.DiscardHandler))
+	r.settings.source.First = c
 	return r
 }
 
 // mark makes a store the primary store or the replica of a cluster.
 func (s standbySite) mark(c config.StorageConfig, role string) {
 	log := slog.New(slog.DiscardHandler)
-	store, err := openDriver(s.Context(), c, "storage", storageMetrics{metrics.New(), "fs"}, false, log)
+	store, err := storage.OpenDirectoryArchive(s.Context(), c.Filesystem.RootDirectory)
 	s.check(err)
 	switch kind, id, _ := strings.Cut(role, " of "); kind {
 	case "primary":
-		err = store.mark(log).Claim(s.Context(), id, "e1")
+		err = owner.MarkIn(store.Objects, log).Claim(s.Context(), id, "e1")
 	case "replica":
-		_, err = replica.Marker{Owner: owner.Ownership{Cluster: id}, ID: "1"}.Write(s.Context(), store.objects, "")
+		_, err = replica.Marker{Owner: owner.Ownership{Cluster: id}, ID: "1"}.Write(s.Context(), store.Objects, "")
 	}
-	s.check(errors.Join(err, store.close()))
+	s.check(errors.Join(err, store.Close()))
 }
 
 func TestAStandbyHasTheLoginsChecksAndMetricsOfAMember(t *testing.T) {
@@ -87,17 +87,17 @@ func TestAStandbyHasTheLoginsChecksAndMetricsOfAMember(t *testing.T) {
 	s.check(os.WriteFile(filepath.Join(s.dir, "ca"), ca, 0o600))
 	r := s.registry("auth: {oidc: [{name: hosts, clientca: DIR/ca}]}\nanomaly: {enabled: true}\n")
 	s.check(r.build(t.Context(), onStandby))
-	if r.serverConfig.TLS.LoginCAs == nil || r.serverConfig.Mounts[auth.LoginPath] == nil {
+	if r.listener.config.TLS.LoginCAs == nil || r.listener.config.Mounts[auth.LoginPath] == nil {
 		t.Error("the standby lacks client certificates or the login endpoint")
 	}
-	secret, before := filepath.Join(s.dir, "secret"), r.trust.SecretIDs()
+	secret, before := filepath.Join(s.dir, "secret"), r.secrets.trust.SecretIDs()
 	s.check(errors.Join(os.Remove(secret), config.WriteSecret(secret)))
 	done := make(chan error, 1)
 	go func() { done <- r.run(t.Context()) }()
 	t.Cleanup(func() { s.check(<-done) })
-	waitFor(t, "the secret is reloaded", func() bool { return !slices.Equal(before, r.trust.SecretIDs()) })
+	waitFor(t, "the secret is reloaded", func() bool { return !slices.Equal(before, r.secrets.trust.SecretIDs()) })
 	for _, name := range []string{"store", "standby", "certificate", "files", "issuers"} {
-		if !slices.ContainsFunc(r.health.Report(t.Context()).Checks, func(c api.Result) bool { return c.Name == name }) {
+		if !slices.ContainsFunc(r.listener.health.Report(t.Context()).Checks, func(c api.Result) bool { return c.Name == name }) {
 			t.Errorf("the check %s is missing", name)
 		}
 	}

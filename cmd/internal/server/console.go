@@ -14,7 +14,7 @@ func (r *registry) openConsole(adminAPI http.Handler, mounts map[string]http.Han
 	}
 	pages, err := console.New(console.Config{
 		Operators: adminAPI, Logins: r.auth, Memory: r.ociConfig.Memory, Log: r.log,
-		OnPanic: func(req *http.Request, cause any) { r.server.Panicked(req, cause) }, // a closure, because r.server is set later
+		OnPanic: func(req *http.Request, cause any) { r.listener.server.Panicked(req, cause) }, // The server is created later.
 	})
 	if err != nil {
 		return err

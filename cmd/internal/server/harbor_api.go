@@ -11,7 +11,7 @@ func (r *registry) newHarborAPI() http.Handler {
 	c := harborcompat.Config{Enabled: r.cfg.HarborAPI, Ledger: r.ledger, Auth: r.auth, Limit: r.ociConfig.Limit, Log: r.log}
 	c.Memory = r.ociConfig.Memory
 	if r.isMember() {
-		c.Store = r.imageConfigOpener()
+		c.Store = fromStart(r.storage.DocumentReader())
 	}
 	return harborcompat.New(c)
 }

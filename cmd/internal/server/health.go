@@ -9,6 +9,7 @@ import (
 
 	"github.com/pontoon-registry/pontoon/api"
 	"github.com/pontoon-registry/pontoon/cluster"
+	"github.com/pontoon-registry/pontoon/cmd/internal/recovery/outdated"
 )
 
 // storeCheckTimeout is how long a readiness probe waits for a check of the store or of files. The check continues
@@ -20,11 +21,11 @@ func (r *registry) openHealth(context.Context) (err error) {
 	// The store check is advisory. A store outage affects only layers, and it affects all nodes, so making them unready
 	// would stop manifests and tags as well. Its timeout keeps /readyz faster than a load balancer's timeout, which is 1
 	// s by default in Kubernetes.
-	store := api.Check{Name: "store", Advisory: true, Timeout: storeCheckTimeout, Run: r.store.checkHealth}
+	store := api.Check{Name: "store", Advisory: true, Timeout: storeCheckTimeout, Run: r.stores.First.CheckHealth}
 	var c api.HealthConfig
 	if r.isMember() {
-		store.Run = r.checkPrimaryStore
-		c.Node = guardedHealth{nodeHealth{r.node, new(atomic.Bool)}, r.pause()}
+		store.Run = r.storage.CheckPrimaryStore
+		c.Node = nodeHealth{r.node, r.pause(), new(atomic.Bool)}
 		c.ServesPulls = func() bool { return r.node.ServesPulls() && r.pause().Expired() == nil }
 		c.Checks = append([]api.Check{store}, r.memberChecks()...)
 	} else {
@@ -39,7 +40,7 @@ func (r *registry) openHealth(context.Context) (err error) {
 	if r.cfg.NoTokens() != nil {
 		c.Checks = append(c.Checks, api.Check{Name: "tokens", Advisory: true, Run: r.checkTokens})
 	}
-	r.health, err = api.NewHealth(c)
+	r.listener.health, err = api.NewHealth(c)
 	return err
 }
 
@@ -47,14 +48,14 @@ func (r *registry) openHealth(context.Context) (err error) {
 func (r *registry) memberChecks() []api.Check {
 	checks := []api.Check{
 		// This check is not advisory: if only this node has the wrong store, the other nodes can serve the layers.
-		{Name: "same-store", Run: r.checkSameStore},
-		{Name: "stores", Advisory: true, Run: r.legacyStores.Check},
+		{Name: "same-store", Run: r.storage.CheckSameStore},
+		{Name: "stores", Advisory: true, Run: r.storage.Imported.Check},
 		{Name: "state", Advisory: true, Run: r.node.CheckState},
 		{Name: "address", Advisory: true, Run: r.node.Placed},
 		{Name: "audit", Advisory: true, Run: r.audit.Check},
 	}
-	if r.hasReplica() {
-		checks = append(checks, api.Check{Name: "replica", Advisory: true, Run: r.checkReplica})
+	if r.stores.HasReplica() {
+		checks = append(checks, api.Check{Name: "replica", Advisory: true, Run: r.storage.CheckReplica})
 	}
 	return checks
 }
@@ -63,9 +64,9 @@ func (r *registry) memberChecks() []api.Check {
 // certificate for other nodes if the operator issues it.
 func (r *registry) checkCertificates(ctx context.Context) error {
 	if !r.isMember() {
-		return r.server.Expiring()
+		return r.listener.server.Expiring()
 	}
-	err := errors.Join(r.server.Expiring(), r.acme.Check(ctx))
+	err := errors.Join(r.listener.server.Expiring(), r.acme.Check(ctx))
 	if t := r.node.Trust(); t != nil {
 		err = errors.Join(err, t.Expiring())
 	}
@@ -75,16 +76,18 @@ func (r *registry) checkCertificates(ctx context.Context) error {
 // nodeHealth adapts a cluster.Node to api.Node.
 type nodeHealth struct {
 	node      *cluster.Node
+	pause     *outdated.Guard
 	everReady *atomic.Bool
 }
 
-// Ready implements api.Node, and records whether the node has ever been ready.
+// Ready implements api.Node, and records whether the node has ever been ready. The node is also unready when its outdated
+// cluster stops serving clients.
 func (h nodeHealth) Ready(ctx context.Context) error {
-	err := h.node.Ready(ctx)
-	if err == nil {
-		h.everReady.Store(true)
+	if err := h.node.Ready(ctx); err != nil {
+		return err
 	}
-	return err
+	h.everReady.Store(true)
+	return h.pause.Ready(ctx)
 }
 
 // Started reports whether the node has ever been ready, or is a new member that only waits to become a voter. That wait

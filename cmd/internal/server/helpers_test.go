@@ -10,7 +10,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pontoon-registry/pontoon/api/metrics"
 	"github.com/pontoon-registry/pontoon/cmd/config"
+	"github.com/pontoon-registry/pontoon/cmd/internal/storage"
 )
 
 // testProcess returns a process on a fictitious host with the given environment.
@@ -23,7 +25,7 @@ func testProcess(env ...string) Process {
 
 // open builds a cluster member.
 func open(ctx context.Context, c *config.Config, p Process, log *slog.Logger) (*registry, error) {
-	r := newRegistry(c, p, nil, log)
+	r := newRegistry(c, p, log)
 	if err := r.build(ctx, onMember); err != nil {
 		return nil, err
 	}
@@ -83,4 +85,20 @@ func waitFor(t *testing.T, description string, condition func() bool) {
 			t.Fatalf("not within a minute: %s", description)
 		}
 	}
+}
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// openTestStores opens the configured stores until the test ends.
+func openTestStores(t *testing.T, c *config.Config) *storage.Set {
+	t.Helper()
+	stores, err := storage.Open(t.Context(), c, storage.Options{Metrics: metrics.New(), Log: slog.New(slog.DiscardHandler)})
+	must(t, err)
+	t.Cleanup(func() { must(t, stores.Close()) })
+	return stores
 }

@@ -6,15 +6,15 @@ import (
 	"github.com/pontoon-registry/pontoon/cluster/jira"
 )
 
-// openJira registers the leader job that opens Jira issues for vulnerabilities, if it is configured. It needs r.egress.
+// openJira registers the leader job that opens Jira issues for vulnerabilities, if it is configured. It needs r.outbound.egress.
 func (r *registry) openJira(context.Context) error {
 	c, err := r.cfg.ForJira()
 	if err != nil {
 		return err
 	}
-	transport := r.egress.Transport()
+	transport := r.outbound.egress.Transport()
 	if r.cfg.Jira.HTTPProxy {
-		transport = r.egress.ProxyTransport(r.httpProxy)
+		transport = r.outbound.egress.ProxyTransport(r.outbound.httpProxy)
 	}
 	c.Ledger, c.Log, c.Transport = r.ledger, r.log, transport
 	job := jira.New(c)

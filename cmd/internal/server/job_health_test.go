@@ -64,7 +64,7 @@ func simulatePreparedNode(t *testing.T, prepare func(*registry), test func(*test
 		}
 		prepare(r)
 		ready, stopped := make(chan struct{}), make(chan error)
-		r.onReady = func(string) { close(ready) }
+		r.listener.onReady = func(string) { close(ready) }
 		go func() { stopped <- r.run(t.Context()) }()
 		t.Cleanup(func() {
 			if err := <-stopped; err != nil {
@@ -80,7 +80,7 @@ func simulatePreparedNode(t *testing.T, prepare func(*registry), test func(*test
 func TestAHealthyNodeNeverHasAJobProblem(t *testing.T) {
 	simulateNode(t, func(t *testing.T, r *registry) {
 		for began := time.Now(); time.Since(began) < 12*time.Minute && !t.Failed(); time.Sleep(7 * time.Second) {
-			for _, job := range r.jobs.Status(t.Context()) {
+			for _, job := range r.jobs.health.Status(t.Context()) {
 				if len(job.Problems) > 0 {
 					t.Errorf("after %v, %s has %q", time.Since(began), job.Name, job.Problems)
 				}
@@ -100,7 +100,7 @@ func viewsOfJob(t *testing.T, r *registry, pages http.Handler, name string) map[
 		}
 		return w.Body.String()
 	}
-	status, err := r.Status(t.Context())
+	status, err := r.status.Status(t.Context())
 	if err != nil || !status.GetNode().GetReady() {
 		t.Fatalf("the node is not ready: %v, %v", status, err)
 	}
@@ -122,7 +122,7 @@ func viewsOfJob(t *testing.T, r *registry, pages http.Handler, name string) map[
 func TestEveryViewShowsEachBrokenJobWithinAMinute(t *testing.T) {
 	simulateNode(t, func(t *testing.T, r *registry) {
 		mounts := map[string]http.Handler{}
-		if err := r.openConsole(r.adminServer.Handler, mounts); err != nil {
+		if err := r.openConsole(r.adminSocket.server.Handler, mounts); err != nil {
 			t.Fatal(err)
 		}
 		expect := func(name, state string, want bool) {
@@ -133,15 +133,15 @@ func TestEveryViewShowsEachBrokenJobWithinAMinute(t *testing.T) {
 			}
 		}
 		time.Sleep(time.Minute)
-		for _, job := range r.jobs.Status(t.Context()) {
-			_ = r.jobs.Run(t.Context(), job.Name, job.Leader, func(ctx context.Context) error {
+		for _, job := range r.jobs.health.Status(t.Context()) {
+			_ = r.jobs.health.Run(t.Context(), job.Name, job.Leader, func(ctx context.Context) error {
 				health.Done(ctx, errors.New("broken"), time.Time{})
 				time.Sleep(6 * time.Second)
 				expect(job.Name, "fails", true)
 				return nil
 			})
 		}
-		_ = r.jobs.Run(t.Context(), "backup", true, func(ctx context.Context) error {
+		_ = r.jobs.health.Run(t.Context(), "backup", true, func(ctx context.Context) error {
 			time.Sleep(time.Minute)
 			expect("backup", "hangs", true)
 			health.Done(ctx, nil, time.Time{})

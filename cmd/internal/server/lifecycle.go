@@ -13,7 +13,7 @@ import (
 
 // openLifecycle registers the leader jobs that expire the trash, apply retention, rename repositories and measure storage usage.
 func (r *registry) openLifecycle(context.Context) error {
-	now := r.faults.Now()
+	now := r.process.faults.Now()
 	if now == nil {
 		now = time.Now
 	}

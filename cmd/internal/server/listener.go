@@ -3,8 +3,10 @@ package server
 import (
 	"cmp"
 	"context"
+	"log/slog"
 	"net"
 	"net/http"
+	"sync/atomic"
 	"time"
 
 	"github.com/pontoon-registry/pontoon/api"
@@ -13,13 +15,24 @@ import (
 	"github.com/pontoon-registry/pontoon/meta/health"
 )
 
+// listener is the registry's HTTP server, with its address and readiness. Several components fill in config.
+type listener struct {
+	config   api.Config
+	health   *api.Health
+	server   *api.Server
+	handover *handover              // nil unless the node replaces a standby
+	url      atomic.Pointer[string] // where clients reach the registry; nil until the server listens
+	onReady  func(url string)
+	log      *slog.Logger
+}
+
 // configureServer begins the configuration of the registry's HTTP server, with TLS, the registry API and the logins.
 func (r *registry) configureServer(context.Context) error {
-	c, err := r.cfg.ForAPI(r.process.Host, r.trust, r.metrics, r.log)
+	c, err := r.cfg.ForAPI(r.process.Host, r.secrets.trust, r.metrics, r.log)
 	if err != nil {
 		return err
 	}
-	c.Handler, c.Health, c.OnListen = r.oci, r.health, r.onListen
+	c.Handler, c.Health, c.OnListen = r.oci, r.listener.health, r.onListen
 	c.Tracer = r.process.tracing.Tracer()
 	if c.TLS != nil && r.cfg.Auth.OIDC.AcceptsCertificates() {
 		c.TLS.LoginCAs = r.providers.issuers.ClientCAs
@@ -28,20 +41,20 @@ func (r *registry) configureServer(context.Context) error {
 	for _, path := range auth.Paths() {
 		c.Mounts[path] = r.auth
 	}
-	r.serverConfig = c
+	r.listener.config = c
 	return nil
 }
 
 // openMemberRoutes adds the audit log, the agents, the admin API and the console to the HTTP server, and opens the admin socket.
 func (r *registry) openMemberRoutes(ctx context.Context) error {
-	c := &r.serverConfig
-	c.Audit, c.OnDenial, c.Pulls = r.audit.Record, r.denials.Add, r.notifier
+	c := &r.listener.config
+	c.Audit, c.Pulls = r.audit.Record, r.notifier
 	if r.acme.On() {
 		c.TLS.Ordered = r.acme
 	}
-	if r.agents != nil {
-		path, reports := r.fleet.Handler()
-		c.Mounts[api.AgentPathPrefix], c.Mounts[path] = r.agents, r.agents.RequireCredential(reports)
+	if r.agents.api != nil {
+		path, reports := r.agents.fleet.Handler()
+		c.Mounts[api.AgentPathPrefix], c.Mounts[path] = r.agents.api, r.agents.api.RequireCredential(reports)
 	}
 	adminAPI, err := r.newAdminAPI(c.Mounts)
 	if err != nil {
@@ -50,21 +63,23 @@ func (r *registry) openMemberRoutes(ctx context.Context) error {
 	if err := r.openConsole(adminAPI, c.Mounts); err != nil {
 		return err
 	}
-	r.handover.configure(c)
-	r.adminServer = newAdminSocketServer(admin.WithRegistry(adminAPI, r.adminOCI), r.log)
-	return r.openAdminListener(ctx)
+	r.listener.handover.configure(c)
+	r.adminSocket.server = newAdminSocketServer(admin.WithRegistry(adminAPI, r.adminSocket.oci), r.log)
+	return r.adminSocket.listen(ctx, r.cfg.Cluster.DataDir, r.process.Simulation, r.log)
 }
 
 // openServer creates the registry's HTTP server, which starts to listen in run.
 func (r *registry) openServer(context.Context) (err error) {
-	r.guardListener(&r.serverConfig)
+	r.guardListener(&r.listener.config)
 	if sim := r.process.Simulation; sim != nil {
-		r.serverConfig.Listener = sim.Listen(r.cfg.HTTP.Addr)
+		r.listener.config.Listener = sim.Listen(r.cfg.HTTP.Addr)
 	}
-	if r.server, err = api.New(r.serverConfig); err != nil {
+	if r.listener.server, err = api.New(r.listener.config); err != nil {
 		return err
 	}
-	r.watchdog = shutdownWatchdog{log: r.log, exit: r.process.Exit, drainTimeout: r.server.DrainBound(), stopTimeout: shutdownTimeout}
+	r.shutdown.watchdog = shutdownWatchdog{
+		log: r.log, exit: r.process.Exit, drainTimeout: r.listener.server.DrainBound(), stopTimeout: shutdownTimeout,
+	}
 	return nil
 }
 
@@ -86,12 +101,12 @@ func (r *registry) onListen(addr, debug net.Addr) {
 		shown = net.JoinHostPort("localhost", port)
 	}
 	u := r.cfg.HTTP.TLS.Scheme() + "://" + shown
-	r.url.Store(&u)
+	r.listener.url.Store(&u)
 	args := []any{
 		"registry", addr.String(),
 		"tls", r.cfg.HTTP.TLS.Mode,
 		"auth", cmp.Or(r.cfg.Auth.Kind, "none"),
-		"store", r.store.current().description,
+		"store", r.stores.Primary().Settings.Description(),
 	}
 	if debug != nil {
 		args = append(args, "debug", debug.String())
@@ -99,27 +114,27 @@ func (r *registry) onListen(addr, debug net.Addr) {
 	r.log.Info("listening", args...)
 }
 
-func (r *registry) registryURL() string {
-	if u := r.url.Load(); u != nil {
+func (l *listener) registryURL() string {
+	if u := l.url.Load(); u != nil {
 		return *u
 	}
 	return ""
 }
 
-// announceReady waits until the node listens and is ready for the first time, then logs that and calls r.onReady.
-func (r *registry) announceReady(ctx context.Context) error {
+// announceReady waits until the node listens and is ready for the first time, then logs that and calls onReady.
+func (l *listener) announceReady(ctx context.Context) error {
 	const poll = 50 * time.Millisecond
 	begun := time.Now()
 	tick := time.NewTicker(poll)
 	defer tick.Stop()
-	for r.registryURL() == "" || !r.health.Report(ctx).Ready {
+	for l.registryURL() == "" || !l.health.Report(ctx).Ready {
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
 			return nil
 		}
 	}
-	r.log.Info("ready", "after", time.Since(begun).Round(time.Millisecond).String())
-	r.onReady(r.registryURL())
+	l.log.Info("ready", "after", time.Since(begun).Round(time.Millisecond).String())
+	l.onReady(l.registryURL())
 	return nil
 }

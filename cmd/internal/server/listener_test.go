@@ -24,9 +24,9 @@ func TestANodeIsAnnouncedOnlyOnceItListens(t *testing.T) {
 			t.Fatal(err)
 		}
 		announced, url := "", "http://localhost:5000"
-		r := &registry{health: health, log: slog.New(slog.DiscardHandler), onReady: func(url string) { announced = url }}
-		time.AfterFunc(time.Second, func() { r.url.Store(&url) })
-		if err := r.announceReady(t.Context()); err != nil || announced != url {
+		l := &listener{health: health, log: slog.New(slog.DiscardHandler), onReady: func(url string) { announced = url }}
+		time.AfterFunc(time.Second, func() { l.url.Store(&url) })
+		if err := l.announceReady(t.Context()); err != nil || announced != url {
 			t.Errorf("announced %q, %v", announced, err)
 		}
 	})

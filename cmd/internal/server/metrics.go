@@ -21,14 +21,14 @@ const projectPageSize = 1000
 func (r *registry) registerMetrics(context.Context) error {
 	m := r.metrics
 	return errors.Join(
-		m.WatchProjects(r.projectSizes),
+		m.WatchProjects(func() iter.Seq2[string, int64] { return projectSizes(r.localState()) }),
 		m.WatchLog(r.log),
 		r.process.tracing.RegisterMetrics(m),
 		m.WatchAccess(r.localState(), r.auth.FailedInARow),
 		m.WatchStore(func() metrics.StoreStats {
 			return metrics.StoreStats{
-				Refusing: r.store.current().health.problem() != "",
-				Other:    r.isMember() && r.storeIdentity.Problem() != "",
+				Refusing: r.stores.Primary().RejectsRequests(),
+				Other:    r.isMember() && r.storage.Identity.Problem() != "",
 			}
 		}),
 	)
@@ -40,16 +40,16 @@ func (r *registry) registerMemberMetrics(context.Context) error {
 	return errors.Join(
 		m.WatchNode(r.nodeStats),
 		r.serveJobHealth(),
-		m.WatchElections(r.electionsWon),
+		m.WatchElections(func() iter.Seq2[string, uint64] { return electionsWon(r.node) }),
 		m.WatchTasks(func() map[string]bool { return DueTasks(r.cfg, r.node, time.Now()) }),
 		m.WatchLifecycle(r.node),
 	)
 }
 
 // electionsWon yields how often this node has become the leader, by cause.
-func (r *registry) electionsWon() iter.Seq2[string, uint64] {
+func electionsWon(node *cluster.Node) iter.Seq2[string, uint64] {
 	return func(yield func(string, uint64) bool) {
-		for cause, n := range r.node.ElectionsWon() {
+		for cause, n := range node.ElectionsWon() {
 			if !yield(string(cause), n) {
 				return
 			}
@@ -73,7 +73,7 @@ func (r *registry) nodeStats() metrics.NodeStats {
 		LeaderSilence:     r.node.Silence(),
 		Voters:            countVoters(s),
 		FailureTolerance:  s.FailureTolerance,
-		PublicCertificate: r.server.CertificateExpiry(),
+		PublicCertificate: r.listener.server.CertificateExpiry(),
 	}
 	if t := r.node.Trust(); t != nil {
 		if expires, err := t.Expires(); err == nil { // on error, the metric is omitted
@@ -85,13 +85,13 @@ func (r *registry) nodeStats() metrics.NodeStats {
 
 // projectSizes yields the stored bytes of each project. It reads the local state, because a scrape must not wait for a
 // quorum.
-func (r *registry) projectSizes() iter.Seq2[string, int64] {
+func projectSizes(state meta.Ledger) iter.Seq2[string, int64] {
 	return func(yield func(string, int64) bool) {
 		ctx, cancel := context.WithTimeout(context.Background(), scrapeTimeout)
 		defer cancel()
 		for after, more := "", true; more; {
 			var rows []meta.Standing
-			err := r.localState().View(ctx, meta.Read{Local: true}, func(v *meta.View) (err error) {
+			err := state.View(ctx, meta.Read{Local: true}, func(v *meta.View) (err error) {
 				rows, more, err = v.Quotas().List(after, projectPageSize)
 				return err
 			})

@@ -11,13 +11,14 @@ import (
 // openMirrors creates the mirrors and registers their leader job. It needs r.oci. Mirrors bypass the layer cache, because
 // their first run would fill it with layers that no client pulls.
 func (r *registry) openMirrors(context.Context) error {
-	r.mirrors = mirror.New(mirror.Config{
-		Ledger: r.ledger, Log: r.log, Remote: r.remotes.Client, HasUser: r.auth.HasUser, ReadOnly: r.cfg.ReadOnly(),
+	mirrors := mirror.New(mirror.Config{
+		Ledger: r.ledger, Log: r.log, Remote: r.outbound.remotes.Client, HasUser: r.auth.HasUser, ReadOnly: r.cfg.ReadOnly(),
 		Into: func(repository string, by *metav1.Envelope) mirror.Pusher {
 			return r.oci.Pusher().Into(repository, apipush.Caller{Envelope: by})
 		},
-		Open: r.blobReader(r.clientStore), Sealer: r.trust, Exported: r.audit.RecordExport,
+		Open: r.storage.OpenBlob, Sealer: r.secrets.trust, Exported: r.audit.RecordExport,
 	})
-	addLeaderJob(r.node, "mirrors", r.mirrors.Lead)
-	return r.metrics.WatchMirrors(r.mirrors.Figures)
+	r.adminConfig.Mirrors, r.adminConfig.Sides = mirrors, mirrors
+	addLeaderJob(r.node, "mirrors", mirrors.Lead)
+	return r.metrics.WatchMirrors(mirrors.Figures)
 }

@@ -62,7 +62,7 @@ func newObjectFixture(t *testing.T) *objectFixture {
 	log, hasUser := slog.New(slog.DiscardHandler), func(name string) bool { return name != f.removed }
 	notifier := notify.New(notify.Config{Ledger: f.Solo, Keys: keys, Log: log, Dialer: dialer, HasUser: hasUser, Own: func() string { return "https://registry.test" }})
 	handler, err := admin.New(admin.Config{
-		Ledger: f.Solo, Members: struct{ admin.Members }{}, Membership: struct{ admin.Membership }{}, Trust: &registry{},
+		Ledger: f.Solo, Members: struct{ admin.Members }{}, Membership: struct{ admin.Membership }{}, Trust: membership{},
 		Collector: struct{ admin.Collector }{}, Backups: struct{ admin.Backups }{}, Lifecycle: adminLifecycle(nil),
 		Notifier: notifier, Remotes: remotes.New(remotes.Config{Ledger: f.Solo, Keys: keys, Log: log, Dialer: dialer}),
 		Mirrors: mirror.New(mirror.Config{HasUser: hasUser}), Signatures: &admin.Signatures{Check: signature.Check}, Fingerprint: keys.Fingerprint,

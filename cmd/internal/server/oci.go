@@ -7,15 +7,15 @@ import (
 
 	"github.com/pontoon-registry/pontoon/api/admin"
 	"github.com/pontoon-registry/pontoon/api/oci"
-	"github.com/pontoon-registry/pontoon/blobs"
 	"github.com/pontoon-registry/pontoon/cmd/internal/importer"
+	"github.com/pontoon-registry/pontoon/cmd/internal/storage"
 )
 
 // configureOCI begins the configuration of the registry API (/v2/).
 func (r *registry) configureOCI(context.Context) error {
 	c := r.cfg.ForOCI(r.metrics, r.log)
-	c.Ledger, c.StoreName = r.ledger, r.store.name
-	c.Access, c.Limit, c.UploadKeys = r.auth, r.auth.Limiter(), r.trust.TokenKeys
+	c.Ledger, c.StoreName = r.ledger, storage.Name
+	c.Access, c.Limit, c.UploadKeys = r.auth, r.auth.Limiter(), r.secrets.trust.TokenKeys
 	c.Memory = r.cfg.Limits.NewMemoryBudget()
 	r.ociConfig = c
 	return r.metrics.WatchMemoryBudget(c.Memory)
@@ -23,14 +23,8 @@ func (r *registry) configureOCI(context.Context) error {
 
 // openLayers gives the registry API of a member its stores, the layer cache, the pull-through proxy and the agents.
 func (r *registry) openLayers(context.Context) error {
-	r.clientStore = r.storeForClients(func(s blobs.Store) blobs.Store { return r.faults.Store("store", s) })
 	c := &r.ociConfig
-	c.Store, c.Adopted = r.clientStore, importedStores{r}
-	c.Regions = r.regionsForPush()
-	c.Attempts = r.batch.Begin
-	c.Owned, c.Admit, c.Elsewhere = r.gc.checkCanMarkLost, r.admitWrite, r.checkNotElsewhere
-	r.configureRegionalPulls(c)
-	if err := r.openCache(c); err != nil {
+	if err := r.storage.ConfigureOCI(c); err != nil {
 		return err
 	}
 	if err := r.openProxy(c); err != nil {
@@ -49,10 +43,10 @@ func (r *registry) openOCI(context.Context) (err error) {
 // openAdminOCI creates the handler of the registry API on the admin socket, which receives imports.
 func (r *registry) openAdminOCI(context.Context) (err error) {
 	c := r.ociConfig
-	c.Access, c.Limit = admin.Operator{Draining: r.draining}, nil
+	c.Access, c.Limit = admin.Operator{Draining: r.shutdown.draining}, nil
 	c.PullsIgnore = append(slices.Clone(c.PullsIgnore), "agent:"+importer.Agent) // an import's pulls never count
 	c.LocationBase, c.Redirect, c.AgentRedirect, c.PullsMarker = "", false, nil, ""
 	c.RequestID = func(context.Context) string { return rand.Text() }
-	r.adminOCI, err = oci.New(c)
+	r.adminSocket.oci, err = oci.New(c)
 	return err
 }

@@ -98,7 +98,7 @@ func TestANodeStopsTheDocumentedJobsDuringEachPause(t *testing.T) {
 		expect("resumed")
 		propose(r.node, meta.PauseOutdated(string(succession.NewerMarker), 0))
 		expect("outdated")
-		resume, _, err := r.PlanResume(t.Context())
+		resume, _, err := r.status.PlanResume(t.Context())
 		signtest.Must(t, err)
 		propose(r.ledger, &metav1.Command{Kind: &metav1.Command_ResumeWebhooks{ResumeWebhooks: resume}})
 		expect("resumed again")
@@ -108,7 +108,7 @@ func TestANodeStopsTheDocumentedJobsDuringEachPause(t *testing.T) {
 func TestAPauseAfterARestoreMakesNoJobOverdue(t *testing.T) {
 	simulateNode(t, func(t *testing.T, r *registry) {
 		time.Sleep(time.Minute)
-		for _, job := range r.jobs.Status(t.Context()) {
+		for _, job := range r.jobs.health.Status(t.Context()) {
 			if !job.Due.IsZero() && time.Since(job.Due) > 30*time.Second {
 				t.Errorf("%s has been due since %v: %q", job.Name, job.Due, job.Problems)
 			}

@@ -1,7 +1,6 @@
 package server
 
 import (
-	"context"
 	"crypto/sha256"
 	"errors"
 	"fmt"
@@ -13,11 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pontoon-registry/pontoon/blobs"
-	"github.com/pontoon-registry/pontoon/blobs/s3"
-	"github.com/pontoon-registry/pontoon/cmd/config"
-	"github.com/pontoon-registry/pontoon/cmd/internal/bucket"
-	"github.com/pontoon-registry/pontoon/cmd/internal/recovery/verification"
+	"github.com/pontoon-registry/pontoon/cmd/internal/storage"
 	"github.com/pontoon-registry/pontoon/meta"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
@@ -25,7 +20,7 @@ import (
 func TestDirectoriesOnOneFileSystemSurviveNoLoss(t *testing.T) {
 	simulateNode(t, func(t *testing.T, r *registry) {
 		time.Sleep(time.Minute)
-		status, err := r.Status(t.Context())
+		status, err := r.status.Status(t.Context())
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -41,7 +36,7 @@ func TestSharedDirectoriesOnOneFileSystemAreUncheckedUntilConfirmed(t *testing.T
 	for _, confirmed := range []bool{false, true} {
 		simulateNode(t, func(t *testing.T, r *registry) {
 			time.Sleep(time.Minute)
-			status, err := r.Status(t.Context())
+			status, err := r.status.Status(t.Context())
 			must(t, err)
 			for _, l := range status.GetProtection().GetLosses() {
 				if l.GetSurvivable() != confirmed || l.GetNotChecked() == confirmed {
@@ -63,7 +58,7 @@ func TestALayerThatTheScrubCouldNotCheckIsReadBeforeARelease(t *testing.T) {
 			t.Fatalf("push: %d %s", pushed.Code, pushed.Body)
 		}
 		time.Sleep(time.Minute)
-		finding := &metav1.ScrubFinding{Digest: d.Bytes(), Store: r.store.name, Fault: metav1.ScrubFault_SCRUB_FAULT_ERROR}
+		finding := &metav1.ScrubFinding{Digest: d.Bytes(), Store: storage.Name, Fault: metav1.ScrubFault_SCRUB_FAULT_ERROR}
 		must(t, r.ledger.View(t.Context(), meta.Read{}, func(v *meta.View) error {
 			blob, err := v.StoredBlob(d)
 			finding.Key = blob.GetKey()
@@ -74,99 +69,12 @@ func TestALayerThatTheScrubCouldNotCheckIsReadBeforeARelease(t *testing.T) {
 			Kind:     &metav1.Command_NoteScrub{NoteScrub: &metav1.NoteScrub{Findings: []*metav1.ScrubFinding{finding}}},
 		})
 		must(t, err)
-		for i := range r.roles.stores {
-			file := filepath.Join(r.storeConfig(i).Filesystem.RootDirectory, finding.GetKey())
+		for i, s := range []*storage.Store{r.stores.First, r.stores.Second} {
+			file := filepath.Join(s.Settings.Filesystem.RootDirectory, finding.GetKey())
 			must(t, errors.Join(os.Remove(file), os.WriteFile(file, []byte("wrong"), 0o600)))
-			if _, err := r.checkPrunable(t.Context()); (err != nil) != (i == 1) {
+			if _, err := r.storage.Inventory.CheckPrunable(t.Context()); (err != nil) != (i == 1) {
 				t.Errorf("with %d damaged copies: %v", i+1, err)
 			}
 		}
 	}, "REGISTRY_SCRUB_ENABLED=false", "REGISTRY_BACKUP_VERIFY_ENABLED=false")
-}
-
-// The server responds as in https://docs.aws.amazon.com/AmazonS3/latest/API/API_GetBucketLifecycleConfiguration.html.
-func TestTheRulesOfAnImportedBucketCountIfTheyMatchItsLayers(t *testing.T) {
-	for prefix, wantProblem := range map[string]bool{"": true, "root/docker/": true, "root/logs/": false} {
-		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
-			if !req.URL.Query().Has("lifecycle") {
-				w.WriteHeader(http.StatusMethodNotAllowed)
-				return
-			}
-			fmt.Fprintf(w, "<LifecycleConfiguration><Rule><Filter><Prefix>%s</Prefix></Filter><Status>Enabled</Status>"+
-				"<Expiration><Days>30</Days></Expiration></Rule></LifecycleConfiguration>", prefix)
-		}))
-		t.Cleanup(server.Close)
-		c := parseConfig(t, "version: 0.1\nstores: [{name: old, s3: {bucket: old, rootdirectory: /root, region: us-east-1, "+
-			"accesskey: a, secretkey: b, forcepathstyle: true, regionendpoint: '"+server.URL+"'}}]")
-		r := &registry{cfg: c.Config}
-		p, err := r.inspectImported(t.Context(), c.Stores[0], verification.Placement{})
-		if (err != nil) != wantProblem || p.RulesUnread {
-			t.Errorf("prefix %q: got %+v, %v", prefix, p, err)
-		}
-	}
-}
-
-// The server responds as in https://docs.aws.amazon.com/AmazonS3/latest/API/API_ListObjectsV2.html.
-func TestABucketOfTheSameNameHasTheBackupsOnlyIfItListsThem(t *testing.T) {
-	for contents, want := range map[string]bool{"": false, "<Contents><Key>b/pontoon-backup/c0/x</Key><Size>1</Size></Contents>": true} {
-		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-			fmt.Fprintf(w, "<ListBucketResult><IsTruncated>false</IsTruncated>%s</ListBucketResult>", contents)
-		}))
-		t.Cleanup(server.Close)
-		const bucket = "bucket: pontoon, region: us-east-1, accesskey: a, secretkey: b, forcepathstyle: true"
-		c := parseConfig(t, "version: 0.1\nstorage: {s3: {"+bucket+", regionendpoint: '"+server.URL+"'}}\n"+
-			"backup: {enabled: true, s3: {"+bucket+", rootdirectory: /b, regionendpoint: 'http://127.0.0.1:1'}}")
-		c.Regions = []config.RegionConfig{{Name: "eu", Storage: c.Storage}}
-		r := &registry{cfg: c.Config}
-		if got := r.BackupsInRegion(t.Context(), "eu"); got != want {
-			t.Errorf("listing %q: got %v", contents, got)
-		}
-	}
-}
-
-// The server responds as in https://docs.aws.amazon.com/AmazonS3/latest/API/API_GetObject.html.
-func TestABucketOfTheSameNameHasAnImportedStoreUnlessItLacksALayer(t *testing.T) {
-	key := blobs.OldFolder + "blobs/sha256/aa/" + strings.Repeat("a", 64) + "/data"
-	codes := map[int]string{http.StatusForbidden: "AccessDenied", http.StatusNotFound: "NoSuchKey"}
-	for status, want := range map[int]bool{http.StatusOK: true, http.StatusForbidden: true, http.StatusNotFound: false} {
-		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			if r.URL.Path == "/pontoon/old/"+key {
-				w.WriteHeader(status)
-				fmt.Fprintf(w, "<Error><Code>%s</Code></Error>", codes[status])
-			}
-		}))
-		t.Cleanup(server.Close)
-		const bucket = "bucket: pontoon, region: us-east-1, accesskey: a, secretkey: b, forcepathstyle: true"
-		c := parseConfig(t, "version: 0.1\nstorage: {s3: {"+bucket+", regionendpoint: '"+server.URL+"'}}\n"+
-			"stores: [{name: old, s3: {"+bucket+", rootdirectory: /old, regionendpoint: 'http://127.0.0.1:1'}}]")
-		c.Regions = []config.RegionConfig{{Name: "eu", Storage: c.Storage}}
-		r := &registry{cfg: c.Config}
-		if got := r.regionContains(t.Context(), "eu", c.Stores[0].Storage, key); got != want {
-			t.Errorf("status %d: got %v", status, got)
-		}
-	}
-}
-
-// inspectedDriver is a bucket with a fixed result of Inspect.
-type inspectedDriver struct {
-	bucket.Driver
-	finding s3.Finding
-	err     error
-}
-
-func (d inspectedDriver) Inspect(context.Context, time.Duration) ([]s3.Finding, error) {
-	return []s3.Finding{d.finding}, d.err
-}
-
-func TestRulesThatCannotBeReadAreNeitherGoodNorBad(t *testing.T) {
-	simulateNode(t, func(t *testing.T, r *registry) {
-		for driver, want := range map[inspectedDriver]bool{
-			{err: blobs.ErrUnavailable}: true, {finding: s3.Finding{RulesUnread: true}}: true, {finding: s3.Finding{Name: "unread"}}: false,
-		} {
-			p, err := r.checkRules(t.Context(), &bucket.Bucket{Driver: driver}, verification.Placement{})
-			if err != nil || p.RulesUnread != want {
-				t.Errorf("%+v: got %+v, %v", driver, p, err)
-			}
-		}
-	})
 }

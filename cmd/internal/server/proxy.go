@@ -8,41 +8,35 @@ import (
 	"github.com/pontoon-registry/pontoon/api"
 	"github.com/pontoon-registry/pontoon/api/oci"
 	"github.com/pontoon-registry/pontoon/api/proxy"
-	"github.com/pontoon-registry/pontoon/blobs"
 	"github.com/pontoon-registry/pontoon/blobs/remote"
 	"github.com/pontoon-registry/pontoon/cluster/remotes"
+	"github.com/pontoon-registry/pontoon/cmd/config"
 )
 
-// openProxy creates the pull-through proxy and adds it to ociConfig. It needs r.cache and r.remotes.
+// openProxy creates the pull-through proxy and adds it to ociConfig. It needs the layer cache and r.outbound.
 func (r *registry) openProxy(ociConfig *oci.Config) (err error) {
 	c := proxy.Config{
-		Ledger: ociConfig.Ledger, Locks: r.node, Push: ociConfig.ForPush(), Cache: r.cache,
+		Ledger: ociConfig.Ledger, Locks: r.node, Push: ociConfig.ForPush(), Cache: r.storage.Cache, Source: r.storage.Source,
 		Configured: r.cfg.ForProxy(), ReadOnly: ociConfig.ReadOnly, Memory: ociConfig.Memory, Log: r.log,
 	}
-	c.Source = func(name string) (blobs.Source, error) {
-		if name == ociConfig.StoreName {
-			return ociConfig.Store, nil
-		}
-		return importedStores{r}.Source(name)
-	}
-	if c.Upstream, err = r.upstreamClients(); err != nil {
+	if c.Upstream, err = r.outbound.upstreamClients(r.cfg.Proxy); err != nil {
 		return err
 	}
 	c.Push.Metrics = nil // these metrics count only pushes by clients
-	if r.proxy, err = proxy.New(c); err != nil {
+	if ociConfig.Proxy, err = proxy.New(c); err != nil {
 		return err
 	}
-	ociConfig.Proxy, ociConfig.OnRename = r.proxy, api.NoteRepository
-	addLeaderJob(r.node, "proxy-eviction", r.proxy.Lead)
-	return r.metrics.WatchProxy(r.proxy.Figures)
+	ociConfig.OnRename = api.NoteRepository
+	addLeaderJob(r.node, "proxy-eviction", ociConfig.Proxy.Lead)
+	return r.metrics.WatchProxy(ociConfig.Proxy.Figures)
 }
 
 // upstreamClients returns a function that looks up the client of a remote by name. The empty name selects
 // proxy.remoteurl.
-func (r *registry) upstreamClients() (_ func(context.Context, string) (*remote.Client, error), err error) {
+func (o *outboundClients) upstreamClients(p config.ProxyConfig) (_ func(context.Context, string) (*remote.Client, error), err error) {
 	var configured *remote.Client
-	if p := r.cfg.Proxy; p.RemoteURL != "" {
-		configured, err = r.remotes.FromSettings(remotes.Settings{
+	if p.RemoteURL != "" {
+		configured, err = o.remotes.FromSettings(remotes.Settings{
 			URL:      p.RemoteURL,
 			User:     p.Username,
 			Password: p.Password,
@@ -56,7 +50,7 @@ func (r *registry) upstreamClients() (_ func(context.Context, string) (*remote.C
 	return func(ctx context.Context, name string) (*remote.Client, error) {
 		switch {
 		case name != "":
-			return r.remotes.Client(ctx, name)
+			return o.remotes.Client(ctx, name)
 		case configured == nil:
 			return nil, errors.New("proxy.remoteurl is set on the leader, but not on this node")
 		}

@@ -12,8 +12,6 @@ import (
 
 	"github.com/pontoon-registry/pontoon/api/redact"
 	"github.com/pontoon-registry/pontoon/api/reread"
-	"github.com/pontoon-registry/pontoon/cmd/config"
-	"github.com/pontoon-registry/pontoon/cmd/internal/bucket"
 	"github.com/pontoon-registry/pontoon/meta/health"
 )
 
@@ -32,10 +30,10 @@ func (r *registry) runReloader(ctx context.Context) error {
 	}
 	tick := time.NewTicker(reloadPollInterval)
 	defer tick.Stop()
-	trust := &reloadGroup{reason: "a cluster secret or CA file changed", files: r.trustFiles, checksum: r.trustChecksum,
-		steps: []func() error{r.reloadSecrets, r.reloadOperatorCA}}
-	store := &reloadGroup{reason: "a file with storage credentials may have changed", files: r.settings.Files, checksum: r.settings.Seen,
-		steps: []func() error{func() error { return r.reloadStore(ctx) }}}
+	trust := &reloadGroup{reason: "a cluster secret or CA file changed", files: func() []string { return r.secrets.files },
+		checksum: r.secrets.checksum, steps: []func() error{r.reloadSecrets, r.reloadOperatorCA}}
+	store := &reloadGroup{reason: "a file with storage credentials may have changed", files: r.settings.source.Files,
+		checksum: r.settings.source.Seen, steps: []func() error{func() error { return r.reloadStore(ctx) }}}
 	poll := func() {
 		for _, group := range []*reloadGroup{trust, store} {
 			// Retry after a failure, because files that belong together are never replaced at the same instant.
@@ -44,10 +42,12 @@ func (r *registry) runReloader(ctx context.Context) error {
 			}
 		}
 	}
-	r.noteFixedCredentials()
+	if r.settings.source.Read != nil {
+		r.stores.First.SetFixedCredentials(r.settings.source.First.FixedStoreKeys())
+	}
 	poll()
 	for {
-		r.reloadErr.Store(new(errors.Join(trust.err, store.err)))
+		r.settings.reloadErr.Store(new(errors.Join(trust.err, store.err)))
 		health.Done(ctx, r.checkFiles(ctx), time.Now().Add(reloadPollInterval))
 		select {
 		case <-ctx.Done():
@@ -57,7 +57,7 @@ func (r *registry) runReloader(ctx context.Context) error {
 			trust.changed()
 			store.changed()
 			// Reload the groups separately, so that an unresponsive store does not keep new secrets from being used.
-			trust.err = r.reload("SIGHUP", append([]func() error{r.server.Reload}, trust.steps...)...)
+			trust.err = r.reload("SIGHUP", append([]func() error{r.listener.server.Reload}, trust.steps...)...)
 			store.err = r.reload("SIGHUP, for the store", store.steps...)
 		case <-tick.C:
 			poll()
@@ -79,8 +79,8 @@ func (group *reloadGroup) changed() bool { return group.checksum.Changed(group.f
 
 // checkFiles is the health check that reports changed files that could not be loaded.
 func (r *registry) checkFiles(context.Context) error {
-	errs := []error{r.server.Unread(), r.auth.Unread()}
-	if failed := r.reloadErr.Load(); failed != nil {
+	errs := []error{r.listener.server.Unread(), r.auth.Unread()}
+	if failed := r.settings.reloadErr.Load(); failed != nil {
 		errs = append(errs, *failed)
 	}
 	if d := r.providers.ldap; d != nil {
@@ -93,12 +93,6 @@ func (r *registry) checkFiles(context.Context) error {
 	return nil
 }
 
-// trustFiles returns the paths of the cluster secret and of the certificate, key and CA for connections between nodes.
-func (r *registry) trustFiles() []string {
-	t := r.cfg.Cluster.TLS
-	return []string{r.cfg.SecretPath(), t.Certificate, t.Key, t.CA}
-}
-
 // reload runs all steps, logs the outcome and returns their errors.
 func (r *registry) reload(reason string, steps ...func() error) error {
 	var errs []error
@@ -109,11 +103,11 @@ func (r *registry) reload(reason string, steps ...func() error) error {
 		r.log.Error("reload failed; the previous values remain in use", "why", reason, "error", err)
 		return err
 	}
-	r.log.Info("reloaded", "why", reason, "secrets", r.trust.SecretIDs())
+	r.log.Info("reloaded", "why", reason, "secrets", r.secrets.trust.SecretIDs())
 	return nil
 }
 
-// reloadSecrets gives the current secrets to r.trust and the Raft node. The list is validated before it replaces the old
+// reloadSecrets gives the current secrets to r.secrets.trust and the Raft node. The list is validated before it replaces the old
 // one.
 func (r *registry) reloadSecrets() error {
 	if r.cfg.Cluster.SecretFile == "" { // Secrets would replace a missing file.
@@ -126,14 +120,14 @@ func (r *registry) reloadSecrets() error {
 	if err != nil {
 		return err
 	}
-	if err := r.trust.Reload(secrets); err != nil {
+	if err := r.secrets.trust.Reload(secrets); err != nil {
 		return err
 	}
 	if !r.isMember() {
-		r.standby.SetSecretIDs(r.trust.SecretIDs())
+		r.standby.SetSecretIDs(r.secrets.trust.SecretIDs())
 		return nil
 	}
-	return errors.Join(r.node.SetSecrets(secrets), r.rememberSecrets(secrets))
+	return errors.Join(r.node.SetSecrets(secrets), r.secrets.rememberSecrets(secrets))
 }
 
 // reloadOperatorCA reloads the files of cluster.tls, which a standby does not use.
@@ -147,7 +141,7 @@ func (r *registry) reloadOperatorCA() error {
 // reloadStore reads the configuration again and applies its credentials to the buckets of layers, backups and the
 // replica, and to the notification endpoints. It logs other changes, which require a restart.
 func (r *registry) reloadStore(ctx context.Context) error {
-	s := &r.settings
+	s := &r.settings.source
 	if s.Read == nil {
 		return nil
 	}
@@ -163,54 +157,17 @@ func (r *registry) reloadStore(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	r.needRestart.Store(new(s.NeedRestart(c)))
+	r.settings.needRestart.Store(new(s.NeedRestart(c)))
 	if needRestart := s.News(c); len(needRestart) > 0 {
 		r.log.Warn("the configuration has changes that require a restart: "+strings.Join(needRestart, ", "), "config", c.File)
 	}
 	if reason := c.HiddenKeys(); reason != "" {
 		r.log.Warn("the credentials in the configuration file are not in use: "+reason, "config", c.File)
 	}
-	err = r.renewCredentials(ctx, c.StorageSection(), r.store.bucket, c.Storage)
-	for _, region := range c.OtherRegions() {
-		if s := r.regionStores[region.Name]; s != nil { // A new entry needs a restart.
-			err = errors.Join(err, r.renewCredentials(ctx, region.Section, s.bucket, region.Storage))
-		}
-	}
-	if r.isMember() {
+	err = r.stores.RenewCredentials(ctx, c.Config)
+	if r.storage != nil {
 		r.notifier.Renew(c.Notifications.Endpoints)
-		err = errors.Join(err, r.renewCredentials(ctx, "backup", r.backup.bucket, c.BackupLocation()))
+		err = errors.Join(err, r.storage.RenewBackupCredentials(ctx, c.Config))
 	}
-	if r.hasReplica() {
-		err = errors.Join(err, r.renewCredentials(ctx, "replica", r.roles.stores[1].bucket, c.Replica.Storage))
-	}
-	return errors.Join(err, r.renewMarkerCredentials(ctx, c.Config))
-}
-
-// renewCredentials switches b to the credentials in c. b is nil for a directory.
-func (r *registry) renewCredentials(ctx context.Context, section string, b *bucket.Bucket, c config.StorageConfig) error {
-	if b == nil {
-		return nil
-	}
-	ctx, cancel := context.WithTimeout(ctx, storeRequestTimeout)
-	defer cancel()
-	section += "." + c.Driver
-	changed, err := b.Renew(ctx, c.ForBucket())
-	if err != nil {
-		return fmt.Errorf("%s: %w", section, err)
-	}
-	if changed {
-		r.log.Info("new credentials are in use", "section", section)
-	}
-	return nil
-}
-
-// noteFixedCredentials informs the store's health check if its credentials come from environment variables. The
-// check then explains that changing them requires a restart.
-func (r *registry) noteFixedCredentials() {
-	if r.settings.Read == nil {
-		return
-	}
-	if reason := r.settings.First.FixedStoreKeys(); reason != "" {
-		r.store.health.setFixedCredentials(reason)
-	}
+	return err
 }

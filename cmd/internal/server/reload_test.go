@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/pontoon-registry/pontoon/cmd/config"
+	"github.com/pontoon-registry/pontoon/cmd/internal/storage"
 )
 
 // This happens when a node boots together with the agent that renders its files.
@@ -37,7 +38,7 @@ func TestFilesThatChangeWhileANodeStartsAreRead(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	r.settings = config.NewReread(c, path, host)
+	r.settings.source = config.NewReread(c, path, host)
 	write("new")
 	done := make(chan error, 1)
 	go func() { done <- r.run(t.Context()) }()
@@ -56,7 +57,7 @@ func TestAConfigurationThatCameThroughAPipeIsNotReadAgain(t *testing.T) {
 	}
 	var log syncBuffer
 	r := &registry{log: slog.New(slog.NewTextHandler(&log, nil))}
-	r.settings = config.Reread{Host: testProcess().Host, First: &config.Loaded{File: pipe}, Read: func() (*config.Loaded, error) {
+	r.settings.source = config.Reread{Host: testProcess().Host, First: &config.Loaded{File: pipe}, Read: func() (*config.Loaded, error) {
 		t.Error("it is read again: that waits for a writer, or finds nothing")
 		return nil, errors.New("empty")
 	}}
@@ -65,7 +66,7 @@ func TestAConfigurationThatCameThroughAPipeIsNotReadAgain(t *testing.T) {
 	}
 }
 
-// An environment variable overrides the keys in the file, so the log and the status must not suggest that SIGHUP helps.
+// An environment variable overrides the keys in the file, so the log must not suggest that SIGHUP helps.
 func TestVariableOverridingReloadedKeysIsReported(t *testing.T) {
 	const file = "version: 0.1\nstorage: {s3: {bucket: b, region: r, accesskey: a, secretkey: new}}\n"
 	for variable, reported := range map[string]bool{
@@ -74,20 +75,12 @@ func TestVariableOverridingReloadedKeysIsReported(t *testing.T) {
 	} {
 		var log syncBuffer
 		read := parseConfig(t, file, variable)
-		health := newStoreHealth(func(error) string { return "was it rotated? Send SIGHUP" }, slog.New(slog.DiscardHandler))
-		r := &registry{log: slog.New(slog.NewTextHandler(&log, nil)), store: &store{health: health}, backup: &backups{}}
-		r.settings = config.Reread{Host: testProcess().Host, First: read, Read: func() (*config.Loaded, error) { return read, nil }}
+		r := &registry{log: slog.New(slog.NewTextHandler(&log, nil)), stores: &storage.Set{First: &storage.Store{}}}
+		r.settings.source = config.Reread{Host: testProcess().Host, First: read, Read: func() (*config.Loaded, error) { return read, nil }}
 		name, _, _ := strings.Cut(variable, "=")
 		want := "$" + name + " overrides the file; a variable changes only with a restart"
 		if err := r.reloadStore(t.Context()); err != nil || strings.Contains(log.String(), want) != reported {
 			t.Errorf("%s: %v and the log\n%s", variable, err, log.String())
-		}
-		r.noteFixedCredentials()
-		for range maxRejections {
-			health.record(&health.writes, errors.New("refused"))
-		}
-		if got := health.problem(); strings.Contains(got, want) != strings.Contains(name, "S3") {
-			t.Errorf("%s: status says %q", variable, got)
 		}
 	}
 }

@@ -9,11 +9,19 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/pontoon-registry/pontoon/cluster"
 	"github.com/pontoon-registry/pontoon/cluster/egress"
 	"github.com/pontoon-registry/pontoon/cluster/remotes"
 	"github.com/pontoon-registry/pontoon/cluster/transport"
 	"github.com/pontoon-registry/pontoon/meta"
 )
+
+// outboundClients connects to other registries, webhooks and scanners.
+type outboundClients struct {
+	egress    *egress.Dialer // filters the addresses that admins enter
+	httpProxy func(*http.Request) (*url.URL, error)
+	remotes   *remotes.Remotes
+}
 
 // openRemotes creates the clients of other registries, and the dialer that filters connections to addresses that admins
 // enter.
@@ -22,29 +30,30 @@ func (r *registry) openRemotes(context.Context) error {
 	if err != nil {
 		return err
 	}
-	filter.Own = r.ownHosts
-	r.httpProxy = http.ProxyFromEnvironment
+	filter.Own = func(ctx context.Context) ([]string, error) { return ownHosts(ctx, r.node, r.cfg.HTTP.Host) }
+	o := &outboundClients{httpProxy: http.ProxyFromEnvironment}
 	if sim := r.process.Simulation; sim != nil {
-		filter.Dial, filter.Resolve, r.httpProxy = sim.Dial, sim.Resolve, nil
+		filter.Dial, filter.Resolve, o.httpProxy = sim.Dial, sim.Resolve, nil
 		filter.Interfaces = func() ([]net.Addr, error) { return nil, nil }
 	}
-	r.egress = egress.New(filter)
-	r.remotes = remotes.New(remotes.Config{
-		Ledger: r.ledger, Keys: r.trust, Log: r.log, Dialer: r.egress, Direct: filter.Dial, Proxy: r.httpProxy, Leader: r.remoteLeaderConn,
-		UserAgent: "pontoon/" + r.process.Release,
+	o.egress = egress.New(filter)
+	o.remotes = remotes.New(remotes.Config{
+		Ledger: r.ledger, Keys: r.secrets.trust, Log: r.log, Dialer: o.egress, Direct: filter.Dial, Proxy: o.httpProxy,
+		Leader: func() grpc.ClientConnInterface { return remoteLeaderConn(r.node) }, UserAgent: "pontoon/" + r.process.Release,
 	})
+	r.outbound = o
 	if host := r.node.Transport(); host != nil {
-		r.remotes.Serve(host.Registrar())
+		o.remotes.Serve(host.Registrar())
 	}
-	addLeaderJob(r.node, "remotes", r.remotes.Lead)
-	return r.metrics.WatchRemotes(r.ledger, r.remotes.Figures)
+	addLeaderJob(r.node, "remotes", o.remotes.Lead)
+	return r.metrics.WatchRemotes(r.ledger, o.remotes.Figures)
 }
 
 // remoteLeaderConn returns a connection to the leader of the latest term. It returns nil if that is this node or is
 // unknown.
-func (r *registry) remoteLeaderConn() grpc.ClientConnInterface {
-	system, err := r.node.System()
-	if host, id := r.node.Transport(), system.GetLeader(); err == nil && host != nil && id != "" && id != r.node.ID() {
+func remoteLeaderConn(node *cluster.Node) grpc.ClientConnInterface {
+	system, err := node.System()
+	if host, id := node.Transport(), system.GetLeader(); err == nil && host != nil && id != "" && id != node.ID() {
 		if conn, err := host.Conn(id, transport.Control); err == nil {
 			return conn
 		}
@@ -53,11 +62,11 @@ func (r *registry) remoteLeaderConn() grpc.ClientConnInterface {
 }
 
 // ownHosts returns the host of http.host and the hosts of all members.
-func (r *registry) ownHosts(ctx context.Context) (hosts []string, err error) {
-	if u, err := url.Parse(r.cfg.HTTP.Host); err == nil && u.Hostname() != "" {
+func ownHosts(ctx context.Context, node *cluster.Node, publicURL string) (hosts []string, err error) {
+	if u, err := url.Parse(publicURL); err == nil && u.Hostname() != "" {
 		hosts = append(hosts, u.Hostname())
 	}
-	err = r.node.View(ctx, meta.Read{Local: true}, func(v *meta.View) error {
+	err = node.View(ctx, meta.Read{Local: true}, func(v *meta.View) error {
 		nodes, err := v.Nodes()
 		for _, n := range nodes {
 			for _, address := range []string{n.GetAddress(), n.GetGossipAddress()} {

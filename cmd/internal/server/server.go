@@ -2,7 +2,8 @@
 //
 // The package only connects other packages: cmd/config validates the settings, and the layers below implement the rules.
 // Start reading at [Serve]. The file components.go lists the parts of a cluster member and of a standby, and shutdown.go has the
-// order in which they stop. Each component is in the file that is named after the feature.
+// order in which they stop. Each component is in the file that is named after the feature. The stores, with their
+// roles and decorators, are in cmd/internal/storage.
 //
 // # Guarantees
 //
@@ -21,7 +22,11 @@ import (
 	"context"
 	"errors"
 	"io"
+	"log/slog"
+	"net"
+	"net/netip"
 	"sync"
+	"time"
 
 	"github.com/pontoon-registry/pontoon/api/logging"
 	"github.com/pontoon-registry/pontoon/cluster/state"
@@ -42,8 +47,10 @@ type Process struct {
 	// Simulation is nil, except in tests that run a node in simulated time.
 	Simulation Simulation
 
-	// tracing is set by Serve. It is nil if tracing is off.
+	// Serve sets the fields below. tracing is nil if tracing is off, and faults is nil in a release.
 	tracing *tracing.Tracing
+	faults  *faults.Faults
+	started time.Time
 }
 
 // Options configures Serve.
@@ -91,24 +98,50 @@ func Serve(ctx context.Context, o Options) error {
 	}
 	p.tracing, log = openTracing(ctx, fitted, p, log)
 	defer p.tracing.Close()
-	f, err := faults.Open(ctx, p.Getenv, log)
+	p.faults, err = faults.Open(ctx, p.Getenv, log)
 	if err != nil {
 		return err
 	}
 	var announce sync.Once // A standby may be ready before the node that replaces it.
 	onReady := func(url string) { announce.Do(func() { o.OnReady(url) }) }
 	runNode := func(h *handover) error {
-		r := newRegistry(fitted, p, f, log)
-		r.onReady, r.settings, r.handover = onReady, settings, h
+		r := newRegistry(fitted, p, log)
+		r.listener.onReady, r.settings.source, r.listener.handover = onReady, settings, h
 		if err := r.build(ctx, onMember); err != nil {
 			return err
 		}
 		return r.run(ctx)
 	}
 	if !fitted.StartsAsStandby() {
-		return errors.Join(state.ExplainDamage(runNode(nil)), f.Close())
+		return errors.Join(state.ExplainDamage(runNode(nil)), p.faults.Close())
 	}
-	r := newRegistry(fitted, p, f, log)
-	r.onReady, r.settings = onReady, settings
-	return errors.Join(serveStandby(ctx, r, runNode), f.Close())
+	r := newRegistry(fitted, p, log)
+	r.listener.onReady, r.settings.source = onReady, settings
+	return errors.Join(serveStandby(ctx, r, runNode), p.faults.Close())
+}
+
+// Simulation replaces the sockets of a single node, because a goroutine that waits for a real socket stops the clock of
+// testing/synctest. It covers http.addr, the admin socket, remotes, scanners, and webhooks that the admin API creates.
+// A simulated node ignores SIGHUP.
+type Simulation interface {
+	// Listen accepts connections at a host:port or at the path of a Unix socket.
+	Listen(address string) net.Listener
+	Dial(ctx context.Context, network, address string) (net.Conn, error)
+	Resolve(ctx context.Context, network, host string) ([]netip.Addr, error)
+}
+
+// simulatedTimeScale slows down Raft's timers, which cost CPU time and have no purpose on a single node.
+const simulatedTimeScale = 3
+
+// openTracing starts the export of traces if an endpoint is set, and returns the logger for the node. Invalid variables
+// only disable tracing, because a platform may set them for all programs, with values that Pontoon does not support.
+func openTracing(ctx context.Context, c *config.Config, p Process, log *slog.Logger) (*tracing.Tracing, *slog.Logger) {
+	t, err := tracing.Open(ctx, tracing.Config{Getenv: p.Getenv, Node: c.Cluster.NodeName, Release: p.Release, Log: log})
+	if err != nil {
+		log.Warn("tracing is off because its configuration is invalid", "error", err)
+	}
+	if t == nil {
+		return nil, log
+	}
+	return t, logging.WithTraceIDs(log)
 }

@@ -8,14 +8,15 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/pontoon-registry/pontoon/cluster"
 	"github.com/pontoon-registry/pontoon/cluster/pace"
+	"github.com/pontoon-registry/pontoon/cmd/config"
 	"github.com/pontoon-registry/pontoon/cmd/internal/doctor"
 	"github.com/pontoon-registry/pontoon/meta"
 	"github.com/pontoon-registry/pontoon/meta/health"
-	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
@@ -25,12 +26,18 @@ const (
 	settingsGrace = 10 * time.Minute
 )
 
-// settingsTiming holds settingsInterval and settingsGrace. A test with several nodes shortens them, because it cannot simulate time.
-type settingsTiming struct{ interval, grace time.Duration }
+// settingsWatch tracks how the settings in use differ from the node's files and from other nodes.
+type settingsWatch struct {
+	source      config.Reread            // reads the configuration again
+	reloadErr   atomic.Pointer[error]    // of the last reload of secrets and storage credentials
+	needRestart atomic.Pointer[[]string] // the changed settings that a reload cannot apply
+	// A test with several nodes shortens settingsInterval and settingsGrace, because it cannot simulate time.
+	interval, grace time.Duration
+}
 
-// watchSettings reports the differences that outlast settingsGrace as problems of the job, until ctx is done. find returns a
+// watch reports the differences that outlast settingsGrace as problems of the job, until ctx is done. find returns a
 // message for each difference, under a key that stays the same while the difference lasts.
-func (r *registry) watchSettings(ctx context.Context, find func(context.Context) map[string]string) error {
+func (w *settingsWatch) watch(ctx context.Context, find func(context.Context) map[string]string) error {
 	since := map[string]time.Time{}
 	for {
 		found := find(ctx)
@@ -38,11 +45,11 @@ func (r *registry) watchSettings(ctx context.Context, find func(context.Context)
 		var problems []error
 		for _, key := range slices.Sorted(maps.Keys(found)) {
 			since[key] = cmp.Or(since[key], time.Now())
-			if time.Since(since[key]) >= r.settingsWatch.grace {
+			if time.Since(since[key]) >= w.grace {
 				problems = append(problems, errors.New(found[key]))
 			}
 		}
-		delay := pace.Next(r.settingsWatch.interval)
+		delay := pace.Next(w.interval)
 		health.Done(ctx, errors.Join(problems...), time.Now().Add(delay))
 		if !pace.Sleep(ctx, delay) {
 			return nil
@@ -50,13 +57,16 @@ func (r *registry) watchSettings(ctx context.Context, find func(context.Context)
 	}
 }
 
+func (w *settingsWatch) security() []*metav1.NamedSetting {
+	if w.source.First == nil {
+		return nil
+	}
+	return w.source.First.Security()
+}
+
 // memberDifferences compares the settings of the members with each other, and with those that a failover has kept.
 func (r *registry) memberDifferences(ctx context.Context) map[string]string {
-	var members []*adminv1.Member
-	for _, m := range r.node.Status(ctx).Members {
-		members = append(members, memberToProto(m))
-	}
-	found := r.doctor.SettingDifferences(ctx, members)
+	found := r.doctor.SettingDifferences(ctx, membersToProto(r.node.Status(ctx).Members))
 	system, _ := r.node.System() // other checks report an unreadable state
 	if s := system.GetSettings(); s.GetInherited() {
 		found["failover"] = fmt.Sprintf("the former primary site was stricter than this configuration, and its rules stay in force: "+
@@ -69,7 +79,7 @@ func (r *registry) memberDifferences(ctx context.Context) map[string]string {
 
 // watchSharedSettings is the leader job that compares the members' settings, and keeps the record for standbys current.
 func (r *registry) watchSharedSettings(ctx context.Context, lead cluster.Leadership) error {
-	return r.watchSettings(ctx, func(ctx context.Context) map[string]string {
+	return r.settings.watch(ctx, func(ctx context.Context) map[string]string {
 		err := r.recordSettings(ctx, lead.Term)
 		found := r.memberDifferences(ctx)
 		if err != nil {
@@ -103,9 +113,9 @@ func (r *registry) recordSettings(ctx context.Context, term uint64) error {
 
 // watchOwnSettings is the job that compares the settings in use with the node's files and, on a standby, with the primary site.
 func (r *registry) watchOwnSettings(ctx context.Context) error {
-	return r.watchSettings(ctx, func(ctx context.Context) map[string]string {
+	return r.settings.watch(ctx, func(ctx context.Context) map[string]string {
 		found := r.primaryDifferences(ctx)
-		if changed := r.needRestart.Load(); changed != nil && len(*changed) > 0 {
+		if changed := r.settings.needRestart.Load(); changed != nil && len(*changed) > 0 {
 			found["restart"] = doctor.RestartAdvice(*changed)
 		}
 		return found
@@ -133,21 +143,14 @@ func (r *registry) primaryDifferences(ctx context.Context) map[string]string {
 	return found
 }
 
-func (r *registry) securitySettings() []*metav1.NamedSetting {
-	if r.settings.First == nil {
-		return nil
-	}
-	return r.settings.First.Security()
-}
-
-// comparedSettings returns securitySettings and the digest of the htpasswd entries. The digest's name identifies its key, so that
+// comparedSettings returns the security settings and the digest of the htpasswd entries. The digest's name identifies its key, so that
 // sites do not compare it in the middle of a rotation of the cluster secret.
 func (r *registry) comparedSettings() []*metav1.NamedSetting {
-	settings := r.securitySettings()
+	settings := r.settings.security()
 	if !r.cfg.Auth.Has("htpasswd") {
 		return settings
 	}
-	name := "the htpasswd file (hashed with the cluster secret " + r.trust.SecretIDs()[0] + ")"
+	name := "the htpasswd file (hashed with the cluster secret " + r.secrets.trust.SecretIDs()[0] + ")"
 	return append(settings, &metav1.NamedSetting{Name: name, Value: r.htpasswdDigest()})
 }
 
@@ -157,5 +160,6 @@ func (r *registry) htpasswdDigest() string {
 	if len(lines) == 0 {
 		return "no users"
 	}
-	return fmt.Sprintf("%d users (digest %.8s)", len(lines), r.trust.Fingerprint("htpasswd entries", []byte(strings.Join(lines, "\n"))))
+	digest := r.secrets.trust.Fingerprint("htpasswd entries", []byte(strings.Join(lines, "\n")))
+	return fmt.Sprintf("%d users (digest %.8s)", len(lines), digest)
 }

@@ -26,12 +26,12 @@ func TestAChangeThatOutlastsARollingRestartIsAProblem(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	prepare := func(r *registry) { r.settings = config.NewReread(first, path, testProcess().Host) }
+	prepare := func(r *registry) { r.settings.source = config.NewReread(first, path, testProcess().Host) }
 	simulatePreparedNode(t, prepare, func(t *testing.T, r *registry) {
 		expectAfter := func(d time.Duration, want bool) {
 			t.Helper()
 			time.Sleep(d)
-			status, err := r.Status(t.Context())
+			status, err := r.status.Status(t.Context())
 			problems := fmt.Sprint(words.JobProblems(status.GetJobs()))
 			if err != nil || !status.GetNode().GetReady() || strings.Contains(problems, "not applied yet: scrub.interval") != want {
 				t.Errorf("after %v: got %s, %v, want a problem: %v", d, problems, err, want)
@@ -101,7 +101,7 @@ func TestADifferenceBetweenMembersIsAProblemInStatus(t *testing.T) {
 		must(t, err)
 		r, err := open(t.Context(), c.Config, process, slog.New(slog.DiscardHandler))
 		must(t, err)
-		r.settings, r.settingsWatch = config.NewReread(c, path, process.Host), settingsTiming{interval: time.Second}
+		r.settings = settingsWatch{source: config.NewReread(c, path, process.Host), interval: time.Second}
 		stopped := make(chan error, 1)
 		go func() { stopped <- r.run(t.Context()) }()
 		t.Cleanup(func() { must(t, <-stopped) })
@@ -110,7 +110,7 @@ func TestADifferenceBetweenMembersIsAProblemInStatus(t *testing.T) {
 	const want = `projects.forbidpublic is "false" on a, "true" on b`
 	for _, r := range nodes {
 		waitFor(t, "status reports that "+want, func() bool {
-			status, err := r.Status(t.Context())
+			status, err := r.status.Status(t.Context())
 			return err == nil && strings.Contains(fmt.Sprint(words.JobProblems(status.GetJobs())), want)
 		})
 	}

@@ -109,8 +109,8 @@ cluster: {datadir: %s/data}
 			if err != nil {
 				t.Fatal(err)
 			}
-			r.watchdog.drainTimeout, r.watchdog.stopTimeout = drain, 100*time.Millisecond
-			r.onReady = func(string) { stop() }
+			r.shutdown.watchdog.drainTimeout, r.shutdown.watchdog.stopTimeout = drain, 100*time.Millisecond
+			r.listener.onReady = func(string) { stop() }
 			if err := r.run(ctx); err != nil {
 				t.Error(err)
 			}

@@ -4,15 +4,19 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"golang.org/x/sync/errgroup"
 
 	"github.com/pontoon-registry/pontoon/blobs"
 	"github.com/pontoon-registry/pontoon/blobs/crypt"
+	"github.com/pontoon-registry/pontoon/blobs/outbound"
 	"github.com/pontoon-registry/pontoon/cluster/standby"
 	"github.com/pontoon-registry/pontoon/cmd/config"
+	"github.com/pontoon-registry/pontoon/cmd/internal/storage"
 	"github.com/pontoon-registry/pontoon/meta/health"
 )
 
@@ -26,6 +30,11 @@ type standbyNode struct {
 	// becomeMember closes promoted, after which a member replaces the standby.
 	becomeMember func()
 	promoted     <-chan struct{}
+	// join is cluster.join. alone is true if the node is not configured for a cluster.
+	join   []string
+	alone  bool
+	stores *storage.Set
+	log    *slog.Logger
 }
 
 // serveStandby runs r as a standby until ctx is canceled. After a failover on any node, it calls runMember, and keeps serving
@@ -37,8 +46,8 @@ func serveStandby(ctx context.Context, r *registry, runMember func(*handover) er
 		return errors.Join(err, r.standby.closeListeners())
 	}
 	s := r.standby
-	if running, _ := r.ownClusterRuns(ctx); running { // watchOwnCluster reports errors.
-		if err := errors.Join(r.close(), s.closeListeners(), r.prepareMember()); err != nil {
+	if running, _ := s.ownClusterRuns(ctx); running { // watchOwnCluster reports errors.
+		if err := errors.Join(r.close(), s.closeListeners(), s.prepareMember()); err != nil {
 			return err
 		}
 		return runMember(nil)
@@ -53,7 +62,7 @@ func serveStandby(ctx context.Context, r *registry, runMember func(*handover) er
 	select {
 	case <-serving.Done():
 	case <-s.promoted:
-		err = errors.Join(r.closeAdminSocket(context.WithoutCancel(ctx)), r.closeAdminListener(), r.prepareMember())
+		err = errors.Join(r.adminSocket.stop(context.WithoutCancel(ctx)), r.adminSocket.remove(), s.prepareMember())
 		if err == nil && serving.Err() == nil {
 			err = runMember(&s.listeners)
 		}
@@ -78,16 +87,13 @@ func (s *standbyNode) follow(ctx context.Context) error {
 // openStandby opens the state that follows the replica. It opens the admin socket before it empties the standby's directory,
 // because that fails if another process runs here.
 func (r *registry) openStandby(ctx context.Context) error {
-	archive := &decryptingArchive{Archive: r.store.archive, config: r.cfg.BackupEncryption}
+	archive := &decryptingArchive{Archive: r.stores.First.Archive, config: r.cfg.BackupEncryption}
 	if err := archive.readKeys(); err != nil {
 		return err
 	}
-	if err := r.openAdminListener(ctx); err != nil {
+	if err := r.adminSocket.listen(ctx, r.cfg.Cluster.DataDir, r.process.Simulation, r.log); err != nil {
 		return err
 	}
-	// A replica's layers are also read behind delete markers, and nothing may be written to it (STANDBY-3).
-	r.store.bucket.SetReplica(true)
-	r.store.health.probe = func(context.Context) error { return nil }
 	c := r.standbyConfig()
 	c.Archive = archive
 	state, err := standby.Open(c)
@@ -95,40 +101,39 @@ func (r *registry) openStandby(ctx context.Context) error {
 		return err
 	}
 	promoted := make(chan struct{})
-	r.standby = &standbyNode{Standby: state, promoted: promoted, becomeMember: sync.OnceFunc(func() { close(promoted) })}
+	r.standby = &standbyNode{
+		Standby: state, promoted: promoted, becomeMember: sync.OnceFunc(func() { close(promoted) }),
+		join: r.cfg.Cluster.Join, alone: r.cfg.Cluster.Alone(), stores: r.stores, log: r.log,
+	}
 	r.ledger = r.process.tracing.Ledger(state)
 	return nil
 }
 
 // standbyConfig returns the configuration of package standby, without the archive.
 func (r *registry) standbyConfig() standby.Config {
+	s := r.stores.First
+	checkMounted := func() error {
+		if err := s.CheckMounted(context.Background()); err != nil {
+			return fmt.Errorf("%w: mount the replica there, or correct storage.filesystem.rootdirectory", err)
+		}
+		return nil
+	}
 	return standby.Config{
-		Location: r.store.location, StoreName: r.store.name, Prepare: r.checkReplicaMounted, SecretIDs: r.trust.SecretIDs(),
-		Layers: r.store.blobs, Objects: r.store.objects,
+		Location: s.Location, StoreName: storage.Name, Prepare: checkMounted, SecretIDs: r.secrets.trust.SecretIDs(),
+		Layers: s.Blobs, Objects: s.Objects,
 		DataDir: r.cfg.Cluster.DataDir, Node: r.cfg.Cluster.NodeName, MaxAge: r.cfg.Standby.MaxAge, Log: r.log,
 		NoLogin: !r.cfg.Auth.Login(),
 	}
 }
 
-// checkReplicaMounted switches to the directory that is now at the store's path, and returns an error if there is none.
-func (r *registry) checkReplicaMounted() error {
-	if r.store.reopenDir == nil {
-		return nil
-	}
-	if _, err := r.store.reopenDir(); err != nil {
-		return fmt.Errorf("%w: mount the replica there, or correct storage.filesystem.rootdirectory", err)
-	}
-	return nil
-}
-
 // openReplicatedLayers makes the registry API read-only, and gives it the layers in the replica.
 func (r *registry) openReplicatedLayers(context.Context) error {
-	layers := r.process.tracing.Store(r.standby.Layers(r.store.blobs))
+	layers := r.process.tracing.Store(r.standby.Layers(r.stores.First.Blobs))
 	c := &r.ociConfig
 	c.Store, c.Adopted = layers, replicatedImports{layers, r.standby}
 	c.Standby, c.ReadOnly = true, standby.ErrReadOnly
 	c.Warnings = []string{"this is a read-only standby site, which may lack the latest changes"}
-	c.Elsewhere = func(_ context.Context, key string, _ int64) error { return r.standby.reportMissing(r.store.name, key) }
+	c.Elsewhere = func(_ context.Context, key string, _ int64) error { return r.standby.reportMissing(storage.Name, key) }
 	return nil
 }
 
@@ -200,4 +205,85 @@ func (a *decryptingArchive) Get(ctx context.Context, name string) ([]byte, error
 	}
 	plain, err = a.keys.Load().Decrypt(name, stored)
 	return plain, health.Advise(err, standbyKeyAdvice)
+}
+
+const (
+	// joinCheckInterval is how often a standby checks whether the nodes in cluster.join are cluster members.
+	joinCheckInterval = 10 * time.Second
+	// joinDialTimeout limits a connection to one of these nodes.
+	joinDialTimeout = 2 * time.Second
+)
+
+// watchOwnCluster makes the standby a member once the other nodes of its site have formed a cluster.
+func (s *standbyNode) watchOwnCluster(ctx context.Context) error {
+	if s.alone {
+		return nil
+	}
+	tick := time.NewTicker(joinCheckInterval)
+	defer tick.Stop()
+	for {
+		running, err := s.ownClusterRuns(ctx)
+		health.Done(ctx, err, time.Now().Add(joinCheckInterval))
+		if !running {
+			select {
+			case <-ctx.Done():
+				return nil
+			case <-tick.C:
+				continue
+			case <-s.Replaced():
+			}
+		}
+		s.becomeMember()
+		return nil
+	}
+}
+
+// ownClusterRuns reports whether the node replaces a member, although standby.enabled is set. That is the case if cluster.join
+// lists a running member, and the node has the stores of a cluster in its configuration.
+func (s *standbyNode) ownClusterRuns(ctx context.Context) (bool, error) {
+	member := findListener(ctx, s.join)
+	if member == "" {
+		return false, nil
+	}
+	found, err := s.stores.HasPrimaryStore(ctx)
+	if found || err != nil {
+		return found, err
+	}
+	return false, health.Advise(fmt.Errorf("cluster.join lists %s, which is not a standby node", member),
+		"on a standby, list only standby nodes in cluster.join. "+
+			"To join that node's cluster instead, copy its storage and replica sections. "+
+			"Then restart this node")
+}
+
+// findListener returns one of the gossip addresses that accepts connections, or "". Standby nodes do not open that port.
+func findListener(ctx context.Context, addresses []string) string {
+	ctx, cancel := context.WithTimeout(ctx, joinDialTimeout)
+	defer cancel()
+	var found atomic.Pointer[string]
+	found.Store(new(""))
+	var dials sync.WaitGroup
+	for _, address := range addresses {
+		dials.Go(func() {
+			conn, err := outbound.Dial(ctx, "tcp", address)
+			if err != nil {
+				return
+			}
+			_ = conn.Close() // Nothing was written.
+			found.Store(&address)
+			cancel()
+		})
+	}
+	dials.Wait()
+	return *found.Load()
+}
+
+// prepareMember removes the files of a failover that this node has begun and another node has finished.
+func (s *standbyNode) prepareMember() error {
+	s.log.Info("starting as a node of the cluster that the failover has created")
+	return s.DiscardFailover()
+}
+
+// resumeFailover finishes a failover that was interrupted after it had filled the data directory.
+func (r *registry) resumeFailover(ctx context.Context) error {
+	return standby.Resume(ctx, r.standbyConfig())
 }

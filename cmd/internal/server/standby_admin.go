@@ -29,8 +29,8 @@ const (
 
 // openStandbyRoutes creates the standby's commands and metrics, and the listeners that it later passes to the member.
 func (r *registry) openStandbyRoutes(ctx context.Context) error {
-	r.adminServer = newAdminSocketServer(readBodyFirst(r.standbyHandler(ctx)), r.log)
-	return errors.Join(r.registerStandbyMetrics(), r.standby.listeners.lend(ctx, &r.serverConfig))
+	r.adminSocket.server = newAdminSocketServer(readBodyFirst(r.standbyHandler(ctx)), r.log)
+	return errors.Join(r.registerStandbyMetrics(), r.standby.listeners.lend(ctx, &r.listener.config))
 }
 
 func (r *registry) registerStandbyMetrics() error {
@@ -40,7 +40,7 @@ func (r *registry) registerStandbyMetrics() error {
 		return r.standbyStatus(ctx)
 	}
 	return errors.Join(
-		r.metrics.ReportPublicCertificate(func() time.Time { return r.server.CertificateExpiry() }), // r.server is set later
+		r.metrics.ReportPublicCertificate(func() time.Time { return r.listener.server.CertificateExpiry() }), // It is created later.
 		r.metrics.WatchJobs(func() []*adminv1.JobHealth { return status().Jobs }),
 		r.metrics.WatchStandby(func() metrics.StandbyStats {
 			s := status()
@@ -51,9 +51,11 @@ func (r *registry) registerStandbyMetrics() error {
 
 // standbyStatus returns the status of a standby. Its problems include those of all jobs and health checks.
 func (r *registry) standbyStatus(ctx context.Context) doctor.StandbyStatus {
-	s := doctor.StandbyStatus{Status: r.standby.Status(), Jobs: jobs.Local(ctx, &r.jobs, r.cfg.Cluster.NodeName), Notices: []string{}}
-	if r.settings.First != nil {
-		s.Notices = append(s.Notices, r.settings.First.StandbyNotices()...)
+	s := doctor.StandbyStatus{
+		Status: r.standby.Status(), Jobs: jobs.Local(ctx, &r.jobs.health, r.cfg.Cluster.NodeName), Notices: []string{},
+	}
+	if r.settings.source.First != nil {
+		s.Notices = append(s.Notices, r.settings.source.First.StandbyNotices()...)
 	}
 	s.Notices = append(s.Notices, slices.Sorted(maps.Values(r.primaryDifferences(ctx)))...)
 	problems := words.JobProblems(s.Jobs)
@@ -66,7 +68,7 @@ func (r *registry) standbyStatus(ctx context.Context) doctor.StandbyStatus {
 			s.Problems = append(s.Problems, p.Message)
 		}
 	}
-	for _, c := range r.health.Report(ctx).Checks {
+	for _, c := range r.listener.health.Report(ctx).Checks {
 		if c.OK || c.Name == "node" || c.Name == "standby" { // The report is cached, and s has the current results of these two.
 			continue
 		}

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"log/slog"
 	"net/http"
-	"path/filepath"
 	"strconv"
 	"time"
 
@@ -92,25 +91,18 @@ func (n *diskFullNode) run(ctx context.Context, p Process) error {
 	if err != nil {
 		return err
 	}
-	adminListener, err := admin.Listen(ctx, filepath.Join(n.cfg.Cluster.DataDir, config.SocketName), n.log)
-	if err != nil {
+	socket := adminSocket{server: newAdminSocketServer(handler, n.log)}
+	if err := socket.listen(ctx, n.cfg.Cluster.DataDir, nil, n.log); err != nil {
 		return err
 	}
-	adminServer := newAdminSocketServer(handler, n.log)
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() error { return server.Run(ctx) })
-	g.Go(func() error {
-		limited := api.Bound(adminServer, adminListener, adminSocketMaxConns, nil)
-		if err := adminServer.Serve(limited); !errors.Is(err, http.ErrServerClosed) {
-			return fmt.Errorf("admin socket: %w", err)
-		}
-		return nil
-	})
+	g.Go(func() error { return socket.serve(func(error) {}) }) // The error cancels the group.
 	g.Go(func() error {
 		<-ctx.Done()
-		return adminServer.Close()
+		return socket.server.Close()
 	})
-	g.Go(func() error { return admin.Keep(ctx, adminListener) })
+	g.Go(func() error { return admin.Keep(ctx, socket.listener) })
 	g.Go(func() error { return n.watch(ctx) })
 	if err := g.Wait(); err != nil && !errors.Is(err, errSpaceAvailable) {
 		return err

@@ -67,8 +67,7 @@ func TestDirectoryBucketIsRejectedOnlyForNewCluster(t *testing.T) {
 	if got := validationNotices(t, g.load(body("new", joining)), testProcess().Host, config.Starting); !strings.Contains(got, unsuitable) {
 		t.Errorf("a node that may join the cluster there: got the notices\n%s", got)
 	}
-	f := bootstrapMark{store: &store{unsuitable: unsuitable}}
-	if err := f.Claim(t.Context(), "c", "e"); err == nil || !strings.Contains(err.Error(), unsuitable) {
+	if err := openTestStores(t, g.load(body("new", joining)).Config).BootstrapMark().Claim(t.Context(), "c", "e"); err == nil || !strings.Contains(err.Error(), unsuitable) {
 		t.Errorf("several nodes found a cluster there: %v", err)
 	}
 }

@@ -115,7 +115,7 @@ func (g configDir) start(ctx context.Context, l *config.Loaded) error {
 	ready := false
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	r.onReady = func(string) { ready = true; cancel() }
+	r.listener.onReady = func(string) { ready = true; cancel() }
 	if err := r.run(ctx); err != nil || !ready {
 		return fmt.Errorf("ended, ready %t: %w", ready, err)
 	}

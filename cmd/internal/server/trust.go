@@ -5,19 +5,55 @@ import (
 	"time"
 
 	"github.com/pontoon-registry/pontoon/api/auth"
+	"github.com/pontoon-registry/pontoon/api/reread"
 	"github.com/pontoon-registry/pontoon/cluster"
+	"github.com/pontoon-registry/pontoon/cmd/internal/userkeys"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 	clusterv1 "github.com/pontoon-registry/pontoon/proto/pontoon/cluster/v1"
 )
 
+// clusterSecrets holds the keys that are derived from the cluster secrets.
+type clusterSecrets struct {
+	// trust issues the registry's certificate, derives the token keys and encrypts stored secrets. The Raft node has its
+	// own instance for connections to other nodes.
+	trust *cluster.Trust
+	// userKeys re-encrypts the credentials of local users. It is nil on a standby.
+	userKeys *userkeys.Job
+	// files are the paths of the cluster secret and of the certificate, key and CA for connections between nodes.
+	files []string
+	// Reloads do not update the secrets and the checksum of the files as read at startup.
+	atStartup []string
+	checksum  reread.Sum
+}
+
 // openTrust reads the cluster secrets and derives the registry's certificate authority and token keys from them.
-func (r *registry) openTrust(context.Context) (err error) {
-	if r.startupSecrets, err = r.cfg.Secrets(r.log); err != nil {
+func (r *registry) openTrust(context.Context) error {
+	secrets, err := r.cfg.Secrets(r.log)
+	if err != nil {
 		return err
 	}
-	r.trustChecksum.Changed(r.trustFiles())
-	r.trust, err = cluster.NewTrust(r.startupSecrets, "public", r.faults.Now())
+	t := r.cfg.Cluster.TLS
+	r.secrets = &clusterSecrets{atStartup: secrets, files: []string{r.cfg.SecretPath(), t.Certificate, t.Key, t.CA}}
+	r.secrets.checksum.Changed(r.secrets.files)
+	r.secrets.trust, err = cluster.NewTrust(secrets, "public", r.process.faults.Now())
 	return err
+}
+
+// grantSecrets returns one key for each cluster secret.
+func (s *clusterSecrets) grantSecrets() (secrets [][]byte) {
+	for _, k := range s.trust.TokenKeys() {
+		secrets = append(secrets, k.Key)
+	}
+	return secrets
+}
+
+func (s *clusterSecrets) rememberSecrets(secrets []string) error {
+	keys, err := cluster.NewTrust(secrets, "users", nil)
+	if err != nil {
+		return err
+	}
+	s.userKeys.Remember(keys)
+	return nil
 }
 
 // signedTokens returns the information about issued tokens that the node includes in its trust report, or nil if there
@@ -34,10 +70,10 @@ func (r *registry) signedTokens() *cluster.Tokens {
 
 // Trust implements admin.Trust. It returns the certificate that each member presents, and the secrets and CAs that it
 // trusts.
-func (r *registry) Trust(ctx context.Context) (*adminv1.GetTrustResponse, error) {
+func (m membership) Trust(ctx context.Context) (*adminv1.GetTrustResponse, error) {
 	out := &adminv1.GetTrustResponse{}
-	for _, m := range r.node.TrustReport(ctx) {
-		out.Nodes = append(out.Nodes, trustToProto(m))
+	for _, member := range m.TrustReport(ctx) {
+		out.Nodes = append(out.Nodes, trustToProto(member))
 	}
 	return out, nil
 }

@@ -7,27 +7,21 @@ import (
 	"strings"
 	"time"
 
+	"github.com/pontoon-registry/pontoon/api/admin"
 	"github.com/pontoon-registry/pontoon/api/auth"
 	"github.com/pontoon-registry/pontoon/cluster"
+	"github.com/pontoon-registry/pontoon/cluster/audit"
 	"github.com/pontoon-registry/pontoon/cmd/internal/login"
 	"github.com/pontoon-registry/pontoon/cmd/internal/userkeys"
+	"github.com/pontoon-registry/pontoon/meta/policy"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
 // openUserKeys registers the leader job that re-encrypts the credentials of local users.
 func (r *registry) openUserKeys(context.Context) error {
-	r.userKeys = userkeys.New(r.ledger, r.trust)
-	addLeaderJob(r.node, "local-users", r.userKeys.Lead)
-	return r.rememberSecrets(slices.Concat(r.startupSecrets, r.cfg.FormerSecrets()))
-}
-
-func (r *registry) rememberSecrets(secrets []string) error {
-	keys, err := cluster.NewTrust(secrets, "users", nil)
-	if err != nil {
-		return err
-	}
-	r.userKeys.Remember(keys)
-	return nil
+	r.secrets.userKeys = userkeys.New(r.ledger, r.secrets.trust)
+	addLeaderJob(r.node, "local-users", r.secrets.userKeys.Lead)
+	return r.secrets.rememberSecrets(slices.Concat(r.secrets.atStartup, r.cfg.FormerSecrets()))
 }
 
 // localUsers implements admin.LocalUsers.
@@ -50,4 +44,27 @@ func (l localUsers) NewLink(name string, lifetime time.Duration) (string, *metav
 		return "", nil, fmt.Errorf("read the cluster's CA certificate: %w", err)
 	}
 	return strings.Replace(url, "#", "?"+query+"#", 1), link, nil
+}
+
+var _ admin.ProjectHistory = (*audit.Trail)(nil)
+
+// personalProjects returns the function that gives a user a personal project at login, or nil if that is turned off. A failure
+// does not fail the login.
+func (r *registry) personalProjects() func(context.Context, policy.Identity) bool {
+	if !r.cfg.Projects.Personal || !r.cfg.Auth.Login() {
+		return nil
+	}
+	if err := r.cfg.NoTokens(); err != nil {
+		r.log.Warn("projects.personal has no effect on this node", "error", err)
+		return nil
+	}
+	hasUser := func(name string) bool { return r.auth.HasUser(name) } // r.auth is set later
+	projects := admin.NewPersonalProjects(admin.Config{Ledger: r.ledger, Audit: r.audit, HasUser: hasUser})
+	return func(ctx context.Context, id policy.Identity) bool {
+		changed, err := projects.Ensure(ctx, id)
+		if err != nil {
+			r.log.Warn("a personal project could not be created; a later login tries again", "error", err)
+		}
+		return changed
+	}
 }

@@ -1,0 +1,246 @@
+package storage
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"time"
+
+	"github.com/pontoon-registry/pontoon/blobs"
+	"github.com/pontoon-registry/pontoon/blobs/s3"
+	"github.com/pontoon-registry/pontoon/cmd/internal/jobs"
+	"github.com/pontoon-registry/pontoon/meta/health"
+)
+
+// storeHealth detects a store that responds but rejects requests, for example after its keys were rotated or its
+// directory became read-only. It counts only errors that affect all requests, as classified by explain. It observes real
+// requests, and also runs a write probe after a rejection and when no layer has been written for a while, so a problem is
+// noticed without a push.
+//
+//	request rejected ─► probe ─► rejected too: unhealthy ─► the probe or a request succeeds: healthy
+//	                          └► accepted: unhealthy only after maxRejections rejected requests in a row
+type storeHealth struct {
+	explain func(error) string
+	// probe checks that a push could write; see Store.probeWrite.
+	probe func(context.Context) error
+	log   *slog.Logger
+	// wake signals run to probe immediately.
+	wake      chan struct{}
+	isReplica atomic.Bool
+	isFull    atomic.Bool // true if the latest problem was a lack of space
+
+	mu            sync.Mutex // guards the fields below
+	writes, reads accessHealth
+	// fixedCredentials explains why SIGHUP cannot load new credentials. It is empty if SIGHUP can.
+	fixedCredentials string
+}
+
+// accessHealth is the health of either reads or writes.
+type accessHealth struct {
+	// name is "reads" or "writes".
+	name string
+	// problem explains why the store rejects requests and what to do. It is empty while the store is healthy.
+	problem string
+	// missing is true if the problem is that the bucket does not exist.
+	missing bool
+	// rejections counts the rejections since the last success. lastRejection is the time of the latest one.
+	rejections    int
+	lastRejection time.Time
+	lastReason    string
+	lastSuccess   time.Time
+	// probeRejected records that the probe was rejected too, so a successful probe means that the problem is fixed.
+	probeRejected bool
+}
+
+const (
+	// maxRejections consecutive rejected requests make the store unhealthy even if the probe succeeds.
+	maxRejections = 3
+	// observationTTL is how long a successful write makes a probe unnecessary, and how long a problem lasts that only
+	// real requests have encountered.
+	observationTTL = 30 * time.Second
+	// probeInterval is how often a store that rejects writes is probed.
+	probeInterval = 5 * time.Second
+)
+
+func newStoreHealth(explain func(error) string, log *slog.Logger) *storeHealth {
+	return &storeHealth{
+		explain: explain,
+		log:     log,
+		wake:    make(chan struct{}, 1),
+		writes:  accessHealth{name: "writes"},
+		reads:   accessHealth{name: "reads"},
+	}
+}
+
+// Observe implements blobs.Observer.
+func (h *storeHealth) Observe(c blobs.Call) {
+	switch c.Action {
+	case "close", "finish":
+		h.record(&h.writes, c.Err)
+	case "writer", "write", "save": // these may not have reached the store, so only their errors count
+		if c.Err != nil {
+			h.record(&h.writes, c.Err)
+		}
+	case "open", "read", "stat":
+		h.record(&h.reads, c.Err)
+	}
+}
+
+// record records the outcome of a real request.
+func (h *storeHealth) record(access *accessHealth, err error) {
+	reason := ""
+	if err != nil {
+		reason = h.explain(err)
+		if reason == "" {
+			return // specific to this request, or no response, which the circuit breaker handles
+		}
+	}
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if reason == "" {
+		h.setHealthy(access)
+		return
+	}
+	access.rejections, access.lastRejection = access.rejections+1, time.Now()
+	access.lastReason = reason
+	if access.problem != "" || access.rejections >= maxRejections {
+		h.setUnhealthy(access, reason, err)
+		return
+	}
+	select {
+	case h.wake <- struct{}{}:
+	default:
+	}
+}
+
+// setHealthy clears the problem of access. The caller must hold h.mu.
+func (h *storeHealth) setHealthy(access *accessHealth) {
+	if access.problem != "" {
+		h.log.Info("the store accepts requests again", "way", access.name)
+	}
+	*access = accessHealth{name: access.name, lastSuccess: time.Now()}
+}
+
+// setUnhealthy sets the problem of access. The caller must hold h.mu.
+func (h *storeHealth) setUnhealthy(access *accessHealth, reason string, err error) {
+	if access.problem == "" {
+		h.log.Warn("the store rejects "+access.name+": "+reason, "error", err)
+	}
+	access.problem, access.missing = reason, errors.Is(err, s3.ErrNoBucket)
+	h.isFull.Store(errors.Is(err, blobs.ErrNoRoom) || errors.Is(err, syscall.ENOSPC))
+}
+
+// isMissing reports whether the bucket does not exist.
+func (h *storeHealth) isMissing() bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.writes.missing || h.reads.missing
+}
+
+// jobProblem returns the problem as an error that identifies the store by its current role.
+func (h *storeHealth) jobProblem(context.Context) error {
+	problem := h.problem()
+	switch {
+	case problem == "":
+		return nil
+	case h.isReplica.Load():
+		return health.Identify(errors.New(problem), jobs.ReplicaRejects, jobs.Replica)
+	case h.isFull.Load():
+		return health.Identify(errors.New(problem), jobs.StoreFull, jobs.Store)
+	case h.isMissing():
+		return health.Identify(errors.New(problem), jobs.StoreMissing, jobs.Store)
+	}
+	return health.Identify(errors.New(problem), jobs.StoreRejects, jobs.Store)
+}
+
+// problem describes what the store rejects and what to do. It returns "" while the store is healthy.
+func (h *storeHealth) problem() string {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for _, access := range []accessHealth{h.writes, h.reads} {
+		if access.problem != "" {
+			text := fmt.Sprintf("it rejects %s: %s", access.name, access.problem)
+			if h.fixedCredentials != "" {
+				text += ". If you change the credentials, note that " + h.fixedCredentials
+			}
+			return text
+		}
+	}
+	return ""
+}
+
+// rejectedWrite returns an error if the store has rejected the last real write, and that was recent.
+func (h *storeHealth) rejectedWrite() error {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if time.Since(h.writes.lastRejection) < observationTTL {
+		return errors.New(h.writes.lastReason)
+	}
+	return nil
+}
+
+// SetFixedCredentials records why SIGHUP cannot load new credentials, for the advice in the store's health check.
+func (s *Store) SetFixedCredentials(reason string) {
+	s.health.mu.Lock()
+	defer s.health.mu.Unlock()
+	s.health.fixedCredentials = reason
+}
+
+// run probes the store after a rejection and whenever probeDue reports true, until ctx is canceled.
+func (h *storeHealth) run(ctx context.Context) error {
+	tick := time.NewTicker(probeInterval)
+	defer tick.Stop()
+	health.Watch(ctx, h.jobProblem)
+	for {
+		health.Done(ctx, nil, time.Now().Add(probeInterval))
+		woken := false
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-h.wake:
+			woken = true
+		case <-tick.C:
+		}
+		if woken || h.probeDue() {
+			h.runProbe(ctx)
+		}
+	}
+}
+
+// probeDue reports whether writes are being rejected, or none has succeeded recently.
+func (h *storeHealth) probeDue() bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.writes.problem != "" || time.Since(h.writes.lastSuccess) >= observationTTL
+}
+
+// runProbe runs the write probe and records its outcome. It also clears a read problem that has not recurred recently.
+func (h *storeHealth) runProbe(ctx context.Context) {
+	limited, cancel := context.WithTimeout(ctx, storeRequestTimeout)
+	defer cancel()
+	err := h.probe(limited)
+	reason := ""
+	if err != nil {
+		reason = h.explain(err)
+		if reason == "" {
+			return // an error that is not a rejection, such as no response, which the circuit breaker handles
+		}
+	}
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	access := &h.writes
+	switch {
+	case reason != "":
+		access.probeRejected = true
+		h.setUnhealthy(access, reason, err)
+	case access.probeRejected || time.Since(access.lastRejection) >= observationTTL:
+		h.setHealthy(access)
+	}
+	if access := &h.reads; access.problem != "" && time.Since(access.lastRejection) >= observationTTL {
+		h.setHealthy(access)
+	}
+}

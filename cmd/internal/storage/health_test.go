@@ -1,0 +1,153 @@
+package storage
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/pontoon-registry/pontoon/blobs"
+)
+
+// errForbidden affects all requests to the test's store, and errIsolated only one.
+var errForbidden, errIsolated = errors.New("forbidden"), errors.New("odd")
+
+// healthFixture is a running storeHealth whose probe fails while forbidden is set. It must be used inside synctest.
+type healthFixture struct {
+	*storeHealth
+	forbidden atomic.Bool
+	probes    atomic.Int64
+}
+
+func newHealthFixture(t *testing.T) *healthFixture {
+	p := &healthFixture{storeHealth: newStoreHealth(func(err error) string {
+		if errors.Is(err, errForbidden) {
+			return "mend it"
+		}
+		return ""
+	}, slog.New(slog.DiscardHandler))}
+	p.probe = func(context.Context) error {
+		p.probes.Add(1)
+		if p.forbidden.Load() {
+			return errForbidden
+		}
+		return nil
+	}
+	ctx, cancel := context.WithCancel(t.Context())
+	done := make(chan error, 1)
+	go func() { done <- p.run(ctx) }()
+	t.Cleanup(func() { cancel(); <-done })
+	synctest.Wait()
+	return p
+}
+
+func (p *healthFixture) checkProblem(t *testing.T, when, want string) {
+	t.Helper()
+	synctest.Wait()
+	if got := p.problem(); (got == "") != (want == "") || !strings.Contains(got, want) {
+		t.Errorf("%s: got %q, expected %q", when, got, want)
+	}
+}
+
+func TestProbeDetectsRejectedWrites(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := newHealthFixture(t)
+		time.Sleep(observationTTL + probeInterval)
+		p.checkProblem(t, "all is well", "")
+		p.forbidden.Store(true)
+		time.Sleep(observationTTL + probeInterval)
+		p.checkProblem(t, "keys were rotated", "it rejects writes: mend it")
+		p.forbidden.Store(false)
+		time.Sleep(2 * probeInterval)
+		p.checkProblem(t, "they are right again", "")
+	})
+}
+
+func TestHealthFollowsRequestsAndIgnoresIsolatedErrors(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := newHealthFixture(t)
+		call := func(action string, err error) { p.Observe(blobs.Call{Action: action, Err: err}) }
+		for range 2 * maxRejections {
+			call("close", errIsolated)
+			call("open", blobs.ErrNotFound)
+		}
+		p.checkProblem(t, "odd requests", "")
+		call("close", errForbidden)
+		p.checkProblem(t, "one refusal, and the probe is allowed", "")
+		if p.probes.Load() != 1 {
+			t.Errorf("the probe was asked %d times, expected once, at once", p.probes.Load())
+		}
+		call("close", errForbidden)
+		call("finish", nil)
+		call("close", errForbidden)
+		call("writer", nil)
+		call("close", errForbidden)
+		p.checkProblem(t, "a push succeeded in between", "")
+		call("write", errForbidden)
+		p.checkProblem(t, "three in a row", "it rejects writes")
+		time.Sleep(2 * probeInterval)
+		p.checkProblem(t, "the probe is allowed, but pushes were not", "it rejects writes")
+		call("finish", nil)
+		p.checkProblem(t, "a push succeeds", "")
+		p.forbidden.Store(true)
+		call("save", errForbidden)
+		p.checkProblem(t, "one refusal, and the probe is refused", "it rejects writes")
+		p.forbidden.Store(false)
+		for range maxRejections {
+			call("open", errForbidden)
+		}
+		call("close", nil)
+		p.checkProblem(t, "reads alone", "it rejects reads")
+	})
+}
+
+func TestProbesAreInfrequent(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := newHealthFixture(t)
+		time.Sleep(time.Hour)
+		if p.probes.Load() > int64(time.Hour/observationTTL)+1 {
+			t.Errorf("asked %d times in an hour", p.probes.Load())
+		}
+		before := p.probes.Load()
+		for range 60 {
+			p.Observe(blobs.Call{Action: "finish"})
+			time.Sleep(observationTTL / 2)
+		}
+		if p.probes.Load() != before {
+			t.Errorf("asked %d times although pushes succeeded", p.probes.Load()-before)
+		}
+	})
+}
+
+func TestAFullStoreDiffersFromOtherRejections(t *testing.T) {
+	for cause, want := range map[error]bool{blobs.ErrNoRoom: true, errForbidden: false} {
+		h := newStoreHealth(error.Error, slog.New(slog.DiscardHandler))
+		for range maxRejections {
+			h.record(&h.writes, cause)
+		}
+		if h.isFull.Load() != want {
+			t.Errorf("%v: isFull should be %v", cause, want)
+		}
+	}
+}
+
+// An environment variable overrides the keys in the file, so the status must not suggest that SIGHUP helps.
+func TestAProblemNamesTheVariableThatOverridesTheKeys(t *testing.T) {
+	const file = "version: 0.1\nstorage: {s3: {bucket: b, region: r, accesskey: a, secretkey: new}}\n"
+	for _, variable := range []string{"REGISTRY_STORAGE_S3_SECRETKEY=old", "REGISTRY_STORAGE_S3_SECRETKEY=new", "REGISTRY_LOG_LEVEL=info"} {
+		s := &Store{health: newStoreHealth(func(error) string { return "was it rotated? Send SIGHUP" }, slog.New(slog.DiscardHandler))}
+		s.SetFixedCredentials(parseConfig(t, file, variable).FixedStoreKeys())
+		for range maxRejections {
+			s.health.record(&s.health.writes, errors.New("refused"))
+		}
+		name, _, _ := strings.Cut(variable, "=")
+		want := "$" + name + " overrides the file; a variable changes only with a restart"
+		if got := s.health.problem(); strings.Contains(got, want) != strings.Contains(name, "S3") {
+			t.Errorf("%s: status says %q", variable, got)
+		}
+	}
+}

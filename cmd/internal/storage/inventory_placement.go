@@ -1,0 +1,165 @@
+package storage
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/pontoon-registry/pontoon/blobs"
+	"github.com/pontoon-registry/pontoon/cluster/owner"
+	"github.com/pontoon-registry/pontoon/cmd/config"
+	"github.com/pontoon-registry/pontoon/cmd/internal/bucket"
+	"github.com/pontoon-registry/pontoon/cmd/internal/recovery/verification"
+)
+
+// checkRules returns an error if a rule of b will delete layers or backups, or make them unreadable. b is nil for a directory.
+// It returns p with RulesUnread set if the rules are unknown. ignored names the findings that do not apply.
+func (in *Inventory) checkRules(
+	ctx context.Context, b *bucket.Bucket, p verification.Placement, ignored ...string,
+) (_ verification.Placement, err error) {
+	if b == nil {
+		return p, nil
+	}
+	findings, inspectErr := b.Inspect(ctx, in.cfg.GC.Uploads)
+	p.RulesUnread = p.RulesUnread || inspectErr != nil
+	for _, finding := range findings {
+		p.RulesUnread = p.RulesUnread || finding.RulesUnread
+		if finding.Grave && finding.Name != "uploads" && !slices.Contains(ignored, finding.Name) {
+			err = errors.Join(err, errors.New(finding.Text))
+		}
+	}
+	return p, err
+}
+
+// InspectPrimary implements Site.Inspect for the primary store, the imported stores and the backups.
+func (in *Inventory) InspectPrimary(ctx context.Context, roles Roles) (p verification.Placement, err error) {
+	p.OnDataDisk = in.OnDataDisk(roles.Primary.Settings)
+	if len(in.member.RegionalStores(ctx)) == 0 {
+		p, err = in.checkRules(ctx, roles.Primary.bucket, p)
+	}
+	for _, old := range in.member.ServingImports(ctx) {
+		var importErr error
+		p, importErr = in.inspectImported(ctx, old, p)
+		if importErr != nil {
+			err = errors.Join(err, fmt.Errorf("imported store %s: %w", old.Name, importErr))
+		}
+	}
+	if BackupsFollowLayers(in.cfg) {
+		return p, err
+	}
+	p.BackupsOnDataDisk = in.cfg.BackupLocation().SameFileSystem(in.cfg.Cluster.DataDir)
+	p, backupErr := in.checkRules(ctx, in.member.Backups.bucket, p)
+	return p, errors.Join(err, backupErr)
+}
+
+// inspectImported adds an imported store to p. Only the rules that match its layers count.
+func (in *Inventory) inspectImported(
+	ctx context.Context, old config.OldStoreConfig, p verification.Placement,
+) (verification.Placement, error) {
+	p.OnDataDisk = max(p.OnDataDisk, in.OnDataDisk(old.Storage))
+	if old.Own || !old.Storage.IsBucket() { // The cluster's own bucket has its own check.
+		return p, nil
+	}
+	b, err := bucket.Open(ctx, old.Storage.Below(blobs.OldFolder+"blobs").ForBucket())
+	if err != nil {
+		return p, err
+	}
+	defer func() { _ = b.Close() }() // Nothing was written.
+	return in.checkRules(ctx, b, p, "objectlock")
+}
+
+// InspectReplica implements Site.Inspect for the replica.
+func (in *Inventory) InspectReplica(ctx context.Context, roles Roles) (p verification.Placement, err error) {
+	own := roles.Replica.Settings
+	p.OnDataDisk = in.OnDataDisk(own)
+	p.WithOtherStore, err = in.sharesStorage(ctx, own, roles.Primary.Settings)
+	p.RulesUnread = in.comparisonFailed(ctx, err)
+	for _, old := range in.member.ServingImports(ctx) {
+		p.WithOtherStore = max(p.WithOtherStore, in.compareLocations(own, old.Storage))
+	}
+	return in.checkRules(ctx, roles.Replica.bucket, p)
+}
+
+// InspectRegion implements Site.Inspect for a regional store.
+func (in *Inventory) InspectRegion(ctx context.Context, region string) (p verification.Placement, err error) {
+	p.WithOtherStore, err = in.regionSharesStorage(ctx, region)
+	p.RulesUnread = in.comparisonFailed(ctx, err)
+	return in.checkRules(ctx, in.member.Stores.Regional[region].bucket, p)
+}
+
+// comparisonFailed logs the error of sharesStorage, and reports whether there is one.
+func (in *Inventory) comparisonFailed(ctx context.Context, err error) bool {
+	if err != nil && ctx.Err() == nil {
+		in.member.log.WarnContext(ctx, "failed to check whether two stores share a bucket", "error", err)
+	}
+	return err != nil
+}
+
+// regionSharesStorage returns whether a region's store is in the bucket or file system of another.
+func (in *Inventory) regionSharesStorage(ctx context.Context, region string) (worst verification.Sharing, _ error) {
+	own, _ := in.cfg.Region(region)
+	for _, s := range in.member.RegionalStores(ctx) {
+		other, configured := in.cfg.Region(s.Region)
+		if !configured || s.Region == region {
+			continue
+		}
+		sharing, err := in.sharesStorage(ctx, own.Storage, other.Storage)
+		worst = max(worst, sharing)
+		if worst == verification.Shared || err != nil {
+			return worst, err
+		}
+	}
+	return worst, nil
+}
+
+// OnDataDisk returns whether c is on the file system of the data directory.
+func (in *Inventory) OnDataDisk(c config.StorageConfig) verification.Sharing {
+	return in.compareFileSystems(c, in.cfg.Cluster.DataDir)
+}
+
+// compareFileSystems returns whether c is on the file system of dir. One network mount can span several volumes of a server, so only
+// the operator can decide that for a directory that is declared as shared.
+func (in *Inventory) compareFileSystems(c config.StorageConfig, dir string) verification.Sharing {
+	switch {
+	case !c.SameFileSystem(dir):
+		return verification.Separate
+	case !c.Filesystem.Shared:
+		return verification.Shared
+	case in.cfg.Backup.Verify.SeparateDisks:
+		return verification.Separate
+	}
+	return verification.MaybeShared
+}
+
+// compareLocations returns whether c is in the bucket or file system of other. It sends no request.
+func (in *Inventory) compareLocations(c, other config.StorageConfig) verification.Sharing {
+	switch {
+	case !other.IsBucket():
+		return in.compareFileSystems(c, other.Filesystem.RootDirectory)
+	case c.SameBucket(other):
+		return verification.Shared
+	}
+	return verification.Separate
+}
+
+// sharesStorage is compareLocations for a store other that has the cluster's ownership marker. It also recognizes a second endpoint.
+func (in *Inventory) sharesStorage(ctx context.Context, c, other config.StorageConfig) (verification.Sharing, error) {
+	alias, possible := c.AliasOf(other)
+	if sharing := in.compareLocations(c, other); sharing != verification.Separate || !possible {
+		return sharing, nil
+	}
+	b, err := bucket.Open(ctx, alias.ForBucket())
+	if err != nil {
+		return verification.Separate, err
+	}
+	defer func() { _ = b.Close() }() // Nothing was written.
+	err = owner.MarkIn(b.Driver, in.member.log).Holds(ctx, in.member.node.ClusterID())
+	switch {
+	case err == nil:
+		return verification.Shared, nil
+	case errors.Is(err, blobs.ErrUnavailable):
+		return verification.Separate, err
+	}
+	return verification.Separate, context.Cause(ctx)
+}
