@@ -153,7 +153,7 @@ func TestHarborComparisonWithoutDirectoryAndWithSecondFactors(t *testing.T) {
 
 func TestHarborComparisonFindsPlantedImageDifferences(t *testing.T) {
 	r := newCutOverRig(t, "main")
-	const images = "import layout ../harborcompare/testdata/images.tar.gz"
+	const images = "import layout ../harbor/harborcompare/testdata/images.tar.gz"
 	r.do(images)
 	const repositories = "/projects/team/repositories?sort=repository_id&" + harborFirstPage
 	r.harbor.Set("/projects?"+harborFirstPage, `[{"project_id":2,"name":"team"}]`)

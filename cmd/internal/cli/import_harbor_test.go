@@ -79,7 +79,7 @@ func (h *harborImport) apply(set string, texts ...string) {
 func (h *harborImport) importSecrets(dump string) {
 	h.t.Helper()
 	must(h.t, os.WriteFile(filepath.Join(h.dir, "dump"), []byte(h.harbor.Localize(dump)), 0o600))
-	h.want("import harbor credentials DIR/dump --key-file ../harbordump/testdata/secretkey")
+	h.want("import harbor credentials DIR/dump --key-file ../harbor/harbordump/testdata/secretkey")
 	var printed struct{ Secrets []harborconvert.Secret }
 	must(h.t, json.Unmarshal([]byte(h.want("import harbor webhook-secrets HARBOR -o json")), &printed))
 	for _, s := range printed.Secrets {
