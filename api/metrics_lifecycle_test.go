@@ -13,7 +13,7 @@ import (
 	"github.com/pontoon-registry/pontoon/api/oci"
 	"github.com/pontoon-registry/pontoon/blobs/mem"
 	"github.com/pontoon-registry/pontoon/meta"
-	"github.com/pontoon-registry/pontoon/meta/kv"
+	"github.com/pontoon-registry/pontoon/meta/metatest"
 	auditv1 "github.com/pontoon-registry/pontoon/proto/pontoon/audit/v1"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
@@ -28,11 +28,7 @@ type meteredRegistry struct {
 
 func startMetered(t *testing.T) *meteredRegistry {
 	m := &meteredRegistry{t: t}
-	store, err := kv.OpenMemory()
-	m.must(err)
-	m.ledger, err = meta.NewSolo(store, func() int64 { return int64(1000 * time.Second) })
-	m.must(err)
-	t.Cleanup(func() { m.ledger.Close(); store.Close() })
+	m.ledger = metatest.NewSolo(t, func() int64 { return int64(1000 * time.Second) })
 	settings := meta.DefaultSettings()
 	settings.Trash = &metav1.Trash{Keep: int64(time.Hour)}
 	m.must(m.ledger.Configure(t.Context(), settings))
@@ -80,8 +76,8 @@ func (m *meteredRegistry) send(method, path, body string, status int) string {
 }
 
 func (m *meteredRegistry) push(repository, config string) string {
-	d := m.send("POST", repository+"/blobs/uploads/?digest=DIGEST", config, 201)
-	return m.send("PUT", repository+"/manifests/v", fmt.Sprintf(`{"schemaVersion":2,"config":{"mediaType":"a/b","digest":%q,"size":%d},"layers":[]}`, d, len(config)), 201)
+	m.send("POST", repository+"/blobs/uploads/?digest=DIGEST", config, 201)
+	return m.send("PUT", repository+"/manifests/v", metatest.Image(config), 201)
 }
 
 // expectLines checks that a scrape has n lines that start with each of the texts.

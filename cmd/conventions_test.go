@@ -286,7 +286,7 @@ func (c *checker) checkImports(name, dir string, file *ast.File, test bool) {
 	}
 	if test {
 		more, _ := entryFor(allowedTestImports, dir)
-		allowed = slices.Concat(allowed, more, []string{"meta/replaytest"}) // any test may record its logs
+		allowed = slices.Concat(allowed, more, []string{"meta/metatest", "meta/replaytest"}) // for any test
 	}
 	for _, spec := range file.Imports {
 		imported, err := strconv.Unquote(spec.Path.Value)

@@ -52,7 +52,7 @@ var allowedImports = map[string][]string{
 	"cluster/adopted":                    {"cluster/pace", "meta", "blobs", "proto/*", "blobs/paced"},
 	"cluster/signature":                  {"meta", "proto/*"},
 	"cluster/examine":                    {"cluster/follow", "cluster/pace", "cluster/signature", "meta", "proto/*"},
-	"cluster/signtest":                   {"meta", "meta/kv", "proto/*"},
+	"cluster/signtest":                   {"meta", "meta/metatest", "proto/*"},
 	"cluster/owner":                      {"cluster/pace", "meta", "blobs", "proto/*"},
 	"api/redact":                         {},
 	"api/suggest":                        {},
@@ -148,7 +148,8 @@ var allowedImports = map[string][]string{
 	"chaos/internal/stores":              {"chaos/*", "blobs", "blobs/*"},
 	"deploy/terraform":                   {"blobs/pemfile", "cmd/remote", "meta/policy", "meta/units", "proto/*"},
 	"api/internal/uploadid":              {"meta", "meta/policy"},
-	"meta/healthtest":                    {"meta", "meta/kv"},
+	"meta/healthtest":                    {"meta", "meta/metatest"},
+	"meta/metatest":                      {"meta", "meta/kv", "proto/*"},
 
 	"meta/internal/applyhook":                    {},
 	"meta/internal/applylog":                     {"meta", "meta/kv", "proto/*"},
@@ -207,6 +208,7 @@ var allowedTestImports = map[string][]string{
 	"cluster/examine":                {"cluster/signtest", "meta/healthtest"},
 	"cluster/owner":                  {"blobs/*"},
 	"cluster/transfer":               {"blobs/remotetest"},
+	"cluster/mirror":                 {"api/oci", "api/push", "blobs/*"}, // a mirror copies through the real push path
 	"api/redact":                     {"meta/policy"},
 	"api/ldap":                       {"chaos/slapd"},
 	"api/await":                      {"meta/kv"},

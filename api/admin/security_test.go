@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/pontoon-registry/pontoon/meta"
-	"github.com/pontoon-registry/pontoon/meta/kv"
+	"github.com/pontoon-registry/pontoon/meta/metatest"
 	"github.com/pontoon-registry/pontoon/meta/pkgquery"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 	"github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1/adminv1connect"
@@ -17,16 +17,7 @@ import (
 
 func TestASearchWaitsForAnOverviewSlot(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		store, err := kv.OpenMemory()
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer store.Close()
-		ledger, err := meta.NewSolo(store, func() int64 { return 1 })
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer ledger.Close()
+		ledger := metatest.NewSolo(t, func() int64 { return 1 })
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
 		s := newSecurityService(Config{Ledger: ledger}, make(overviewSlots))

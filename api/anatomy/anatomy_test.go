@@ -17,7 +17,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/pontoon-registry/pontoon/meta"
-	"github.com/pontoon-registry/pontoon/meta/kv"
+	"github.com/pontoon-registry/pontoon/meta/metatest"
 	"github.com/pontoon-registry/pontoon/meta/policy"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
@@ -37,11 +37,7 @@ type registry struct {
 
 func newRegistry(t testing.TB) *registry {
 	r := &registry{TB: t, bodies: map[string]string{}, repository: "team/app", readable: "team/**"}
-	store, err := kv.OpenMemory()
-	r.must(err)
-	r.ledger, err = meta.NewSolo(store, func() int64 { return 1e18 })
-	r.must(err)
-	t.Cleanup(func() { r.must(errors.Join(r.ledger.Close(), store.Close())) })
+	r.ledger = metatest.NewSolo(t, func() int64 { return 1e18 })
 	settings := meta.DefaultSettings()
 	settings.SparseImages, settings.SparseIndexes = true, true
 	r.must(r.ledger.Configure(t.Context(), settings))

@@ -14,12 +14,11 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"time"
 
 	"google.golang.org/protobuf/encoding/prototext"
 
 	"github.com/pontoon-registry/pontoon/meta"
-	"github.com/pontoon-registry/pontoon/meta/kv"
+	"github.com/pontoon-registry/pontoon/meta/metatest"
 	"github.com/pontoon-registry/pontoon/meta/policy"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
@@ -50,15 +49,7 @@ type ledger struct {
 }
 
 func newLedger(t testing.TB, commands ...string) *ledger {
-	store, err := kv.OpenMemory()
-	if err != nil {
-		t.Fatal(err)
-	}
-	solo, err := meta.NewSolo(store, func() int64 { return time.Now().UnixNano() })
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { solo.Close(); store.Close() })
+	solo := metatest.NewSolo(t, metatest.Now)
 	l := &ledger{Solo: solo, t: t}
 	for _, c := range commands {
 		l.do(c)

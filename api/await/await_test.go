@@ -14,7 +14,7 @@ import (
 	"google.golang.org/protobuf/encoding/prototext"
 
 	"github.com/pontoon-registry/pontoon/meta"
-	"github.com/pontoon-registry/pontoon/meta/kv"
+	"github.com/pontoon-registry/pontoon/meta/metatest"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
@@ -37,11 +37,7 @@ func withFixture(t *testing.T, test func(*fixture)) {
 	synctest.Test(t, func(t *testing.T) {
 		sum := sha256.Sum256([]byte(body))
 		r := &fixture{T: t, digest: append([]byte{1}, sum[:]...)}
-		store, err := kv.OpenMemory()
-		r.must(err)
-		r.Solo, err = meta.NewSolo(store, func() int64 { return time.Now().UnixNano() })
-		r.must(err)
-		defer func() { r.must(errors.Join(r.Close(), store.Close())) }()
+		r.Solo = metatest.NewSolo(t, metatest.Now)
 		r.waiting = Ledger(r)
 		r.do(`set_scanners {scanners {name: "s"}}`)
 		r.do(`set_verdict_policy {policy {gates {name: "g" repositories: "a" tags: "prod" severity: SEVERITY_HIGH}}}`)

@@ -7,7 +7,6 @@ import (
 	"crypto/sha512"
 	"encoding/hex"
 	"encoding/json"
-	"errors"
 	"io"
 	"math/rand/v2"
 	"net/http"
@@ -23,7 +22,7 @@ import (
 	"github.com/pontoon-registry/pontoon/blobs"
 	"github.com/pontoon-registry/pontoon/blobs/mem"
 	"github.com/pontoon-registry/pontoon/meta"
-	"github.com/pontoon-registry/pontoon/meta/kv"
+	"github.com/pontoon-registry/pontoon/meta/metatest"
 	"github.com/pontoon-registry/pontoon/meta/policy"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
@@ -50,20 +49,7 @@ type rig struct {
 
 func (r *rig) newLedger() *meta.Solo {
 	r.t.Helper()
-	store, err := kv.OpenMemory()
-	if err != nil {
-		r.t.Fatal(err)
-	}
-	solo, err := meta.NewSolo(store, r.clock.Load)
-	if err != nil {
-		r.t.Fatal(err)
-	}
-	r.t.Cleanup(func() {
-		if err := errors.Join(solo.Close(), store.Close()); err != nil {
-			r.t.Error(err)
-		}
-	})
-	return solo
+	return metatest.NewSolo(r.t, r.clock.Load)
 }
 
 // advance moves the clock forward.

@@ -5,17 +5,15 @@ import (
 	"context"
 	"crypto/sha256"
 	"encoding/binary"
-	"errors"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/pontoon-registry/pontoon/blobs/mem"
 	"github.com/pontoon-registry/pontoon/meta"
-	"github.com/pontoon-registry/pontoon/meta/kv"
+	"github.com/pontoon-registry/pontoon/meta/metatest"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
@@ -28,20 +26,9 @@ type stepRecorder struct {
 }
 
 func newStepRecorder(t testing.TB) *stepRecorder {
-	store, err := kv.OpenMemory()
-	if err != nil {
-		t.Fatal(err)
-	}
-	solo, err := meta.NewSolo(store, func() int64 { return time.Now().UnixNano() })
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		if err := errors.Join(solo.Close(), store.Close()); err != nil {
-			t.Error(err)
-		}
-	})
+	solo := metatest.NewSolo(t, metatest.Now)
 	s := &stepRecorder{Ledger: solo, t: t}
+	var err error
 	if s.handler, err = New(Config{Ledger: s, Store: mem.New(1 << 20), StoreName: "test", Access: &fakeAccess{}, UploadKeys: uploadKeys}); err != nil {
 		t.Fatal(err)
 	}

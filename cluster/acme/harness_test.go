@@ -20,7 +20,7 @@ import (
 	"github.com/pontoon-registry/pontoon/blobs/testport"
 	"github.com/pontoon-registry/pontoon/cluster/trust"
 	"github.com/pontoon-registry/pontoon/meta"
-	"github.com/pontoon-registry/pontoon/meta/kv"
+	"github.com/pontoon-registry/pontoon/meta/metatest"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
@@ -38,11 +38,8 @@ type harness struct {
 func newHarness(t *testing.T) *harness {
 	t.Parallel()
 	s := &harness{T: t, dir: t.TempDir()}
-	store, err := kv.OpenMemory()
-	s.must(err)
-	solo, err := meta.NewSolo(store, func() int64 { return time.Now().UnixNano() })
-	s.must(err)
-	t.Cleanup(func() { _, _ = solo.Close(), store.Close() })
+	solo := metatest.NewSolo(t, metatest.Now)
+	var err error
 	s.trust, err = trust.New([]string{firstSecret}, "public", nil)
 	s.must(err)
 	s.Config = Config{

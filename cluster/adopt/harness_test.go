@@ -23,7 +23,7 @@ import (
 	"github.com/pontoon-registry/pontoon/blobs"
 	"github.com/pontoon-registry/pontoon/blobs/fs"
 	"github.com/pontoon-registry/pontoon/meta"
-	"github.com/pontoon-registry/pontoon/meta/kv"
+	"github.com/pontoon-registry/pontoon/meta/metatest"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
@@ -53,14 +53,7 @@ type fixture struct {
 
 func newFixture(t *testing.T) *fixture {
 	s := &fixture{t: t, dir: t.TempDir(), date: time.Now().AddDate(-2, 0, 0).Truncate(time.Second), by: &metav1.Envelope{}}
-	store, err := kv.OpenMemory()
-	must(t, err)
-	s.solo, err = meta.NewSolo(store, func() int64 { return time.Now().UnixNano() + s.ahead.Load() })
-	must(t, err)
-	t.Cleanup(func() {
-		s.solo.Close()
-		store.Close()
-	})
+	s.solo = metatest.NewSolo(t, func() int64 { return time.Now().UnixNano() + s.ahead.Load() })
 	s.Adopter = &Adopter{Ledger: interceptedLedger{s.solo, s}, Stores: stores{s}}
 	return s
 }

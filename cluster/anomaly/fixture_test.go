@@ -2,7 +2,6 @@ package anomaly
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"log/slog"
 	"slices"
@@ -16,7 +15,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/pontoon-registry/pontoon/meta"
-	"github.com/pontoon-registry/pontoon/meta/kv"
+	"github.com/pontoon-registry/pontoon/meta/metatest"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 	auditv1 "github.com/pontoon-registry/pontoon/proto/pontoon/audit/v1"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
@@ -116,11 +115,7 @@ type fixture struct {
 
 func withFixture(t *testing.T, test func(*fixture)) {
 	synctest.Test(t, func(t *testing.T) {
-		store, err := kv.OpenMemory()
-		must(t, err)
-		ledger, err := meta.NewSolo(store, func() int64 { return time.Now().UnixNano() })
-		must(t, err)
-		t.Cleanup(func() { must(t, errors.Join(ledger.Close(), store.Close())) })
+		ledger := metatest.NewSolo(t, metatest.Now)
 		log := &memoryLog{}
 		test(&fixture{t, Config{Enabled: true, Interval: time.Minute, Rules: defaultRules(), Ledger: ledger, Audit: log, Log: slog.New(slog.DiscardHandler)}, log})
 	})

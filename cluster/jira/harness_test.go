@@ -15,12 +15,12 @@ import (
 	"testing/synctest"
 	"time"
 
-	"google.golang.org/protobuf/encoding/prototext"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/pontoon-registry/pontoon/chaos/jiramock"
 	"github.com/pontoon-registry/pontoon/meta"
 	"github.com/pontoon-registry/pontoon/meta/kv"
+	"github.com/pontoon-registry/pontoon/meta/metatest"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
@@ -148,10 +148,7 @@ func (w *harness) must(err error) {
 
 func (w *harness) do(format string, args ...any) {
 	w.t.Helper()
-	c := &metav1.Command{}
-	w.must(prototext.Unmarshal(fmt.Appendf(nil, format, args...), c))
-	_, err := w.Solo.Propose(w.t.Context(), c)
-	w.must(err)
+	metatest.Do(w.t, w.Solo, format, args...)
 }
 
 func digest(image string) string { return fmt.Sprintf(`"\x01%32s"`, image) }

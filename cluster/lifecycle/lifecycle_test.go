@@ -16,6 +16,7 @@ import (
 
 	"github.com/pontoon-registry/pontoon/meta"
 	"github.com/pontoon-registry/pontoon/meta/kv"
+	"github.com/pontoon-registry/pontoon/meta/metatest"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
@@ -67,10 +68,7 @@ func (w *harness) must(err error) {
 
 func (w *harness) do(format string, args ...any) {
 	w.t.Helper()
-	c := &metav1.Command{}
-	w.must(prototext.Unmarshal(fmt.Appendf(nil, format, args...), c))
-	_, err := w.Propose(w.t.Context(), c)
-	w.must(err)
+	metatest.Do(w.t, w, format, args...)
 }
 
 // withHarness runs a test that starts at midnight, with a rule that deletes the tags old-* every night.

@@ -28,6 +28,7 @@ import (
 	"github.com/pontoon-registry/pontoon/cluster/trust"
 	"github.com/pontoon-registry/pontoon/meta"
 	"github.com/pontoon-registry/pontoon/meta/kv"
+	"github.com/pontoon-registry/pontoon/meta/metatest"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
@@ -189,11 +190,7 @@ func (w *harness) must(err error) {
 
 func (w *harness) do(format string, args ...any) uint64 {
 	w.t.Helper()
-	c := &metav1.Command{}
-	w.must(prototext.Unmarshal(fmt.Appendf(nil, format, args...), c))
-	result, err := w.Propose(w.t.Context(), c)
-	w.must(err)
-	return result.GetIndex()
+	return metatest.Do(w.t, w, format, args...).GetIndex()
 }
 
 // create creates a webhook whose receiver's host is the last component of name. actor is in text format.

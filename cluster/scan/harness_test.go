@@ -16,11 +16,11 @@ import (
 	"testing/synctest"
 	"time"
 
-	"google.golang.org/protobuf/encoding/prototext"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/pontoon-registry/pontoon/meta"
 	"github.com/pontoon-registry/pontoon/meta/kv"
+	"github.com/pontoon-registry/pontoon/meta/metatest"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
@@ -189,11 +189,7 @@ func (w *harness) wantScans(within time.Duration, want string) {
 
 func (w *harness) do(format string, args ...any) uint64 {
 	w.t.Helper()
-	c := &metav1.Command{}
-	w.must(prototext.Unmarshal(fmt.Appendf(nil, format, args...), c))
-	result, err := w.Propose(w.t.Context(), c)
-	w.must(err)
-	return result.GetIndex()
+	return metatest.Do(w.t, w, format, args...).GetIndex()
 }
 
 // digestText returns a digest in protobuf text format.

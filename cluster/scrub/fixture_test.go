@@ -22,7 +22,7 @@ import (
 	"github.com/pontoon-registry/pontoon/cluster/internal/job"
 	"github.com/pontoon-registry/pontoon/cluster/replica"
 	"github.com/pontoon-registry/pontoon/meta"
-	"github.com/pontoon-registry/pontoon/meta/kv"
+	"github.com/pontoon-registry/pontoon/meta/metatest"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
@@ -79,11 +79,7 @@ type fixture struct {
 
 func run(t *testing.T, test func(*testing.T, *fixture)) {
 	synctest.Test(t, func(t *testing.T) {
-		state, err := kv.OpenMemory()
-		must(t, err)
-		solo, err := meta.NewSolo(state, func() int64 { return time.Now().UnixNano() })
-		must(t, err)
-		t.Cleanup(func() { must(t, errors.Join(solo.Close(), state.Close())) })
+		solo := metatest.NewSolo(t, metatest.Now)
 		f := &fixture{t: t, solo: solo, primary: &store{Store: mem.New(0)}, second: &store{Store: mem.New(0)}, old: &store{Store: mem.New(0)}}
 		probe := func(ctx context.Context, _, _ string, _ int64) error {
 			if f.wrong.Load() {

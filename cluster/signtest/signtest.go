@@ -25,10 +25,9 @@ import (
 	"github.com/opencontainers/go-digest"
 	"github.com/opencontainers/image-spec/specs-go"
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
-	"google.golang.org/protobuf/encoding/prototext"
 
 	"github.com/pontoon-registry/pontoon/meta"
-	"github.com/pontoon-registry/pontoon/meta/kv"
+	"github.com/pontoon-registry/pontoon/meta/metatest"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
@@ -62,12 +61,7 @@ type Registry struct {
 // NewRegistry returns an empty registry that is closed when the test ends.
 func NewRegistry(t testing.TB) *Registry {
 	t.Helper()
-	store, err := kv.OpenMemory()
-	Must(t, err)
-	solo, err := meta.NewSolo(store, func() int64 { return time.Now().UnixNano() })
-	Must(t, err)
-	t.Cleanup(func() { Must(t, errors.Join(solo.Close(), store.Close())) })
-	return &Registry{Solo: solo, t: t}
+	return &Registry{Solo: metatest.NewSolo(t, metatest.Now), t: t}
 }
 
 // Open reads a blob.
@@ -88,18 +82,11 @@ func (r *Registry) Propose(ctx context.Context, c *metav1.Command) (*metav1.Resu
 // Do proposes a command given in protobuf text format, and fails the test on an error.
 func (r *Registry) Do(format string, args ...any) *metav1.Result {
 	r.t.Helper()
-	c := &metav1.Command{}
-	Must(r.t, prototext.Unmarshal(fmt.Appendf(nil, format, args...), c))
-	result, err := r.Propose(r.t.Context(), c)
-	Must(r.t, err)
-	return result
+	return metatest.Do(r.t, r, format, args...)
 }
 
 // Packed converts a digest to the binary form of package meta.
-func Packed(d digest.Digest) meta.Digest {
-	packed, _ := meta.ParseDigest(d.String()) // empty if d is invalid
-	return packed
-}
+func Packed(d digest.Digest) meta.Digest { return metatest.Digest(d) }
 
 func (r *Registry) upload(repository string, body []byte) *metav1.CommitUpload {
 	r.uploads++

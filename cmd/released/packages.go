@@ -16,6 +16,7 @@ var newPackages = map[string]string{
 	"meta/field":      "errors in all layers name their fields through it",
 	"meta/health":     "jobs in all layers report their health through it",
 	"meta/healthtest": "used by the tests of jobs in all layers",
+	"meta/metatest":   "tests in all layers get their metadata store and manifests from it",
 	"meta/pkgquery":   "used in meta, api and cmd, which share no internal folder",
 	"meta/replaytest": "tests in all layers record their logs through it",
 	"proto/compat":    "generated from the .proto files, and used outside proto",

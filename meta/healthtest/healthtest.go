@@ -14,7 +14,7 @@ import (
 
 	"github.com/pontoon-registry/pontoon/meta"
 	"github.com/pontoon-registry/pontoon/meta/health"
-	"github.com/pontoon-registry/pontoon/meta/kv"
+	"github.com/pontoon-registry/pontoon/meta/metatest"
 )
 
 // Job is a running job.
@@ -107,18 +107,5 @@ func (l *Ledger) Break(t testing.TB, interval time.Duration, run func(context.Co
 // NewLedger returns a Ledger with the state of a new cluster.
 func NewLedger(t testing.TB) *Ledger {
 	t.Helper()
-	store, err := kv.OpenMemory()
-	if err != nil {
-		t.Fatal(err)
-	}
-	solo, err := meta.NewSolo(store, func() int64 { return time.Now().UnixNano() })
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		if err := errors.Join(solo.Close(), store.Close()); err != nil {
-			t.Error(err)
-		}
-	})
-	return &Ledger{Ledger: solo}
+	return &Ledger{Ledger: metatest.NewSolo(t, metatest.Now)}
 }

@@ -1,14 +1,13 @@
 package job
 
 import (
-	"errors"
 	"fmt"
 	"slices"
 	"testing"
 	"time"
 
 	"github.com/pontoon-registry/pontoon/meta"
-	"github.com/pontoon-registry/pontoon/meta/kv"
+	"github.com/pontoon-registry/pontoon/meta/metatest"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
@@ -21,11 +20,7 @@ func must(t *testing.T, err error) {
 
 // newLedger returns a ledger and its events, of which there are more than five.
 func newLedger(t *testing.T) (*meta.Solo, []meta.EventItem) {
-	store, err := kv.OpenMemory()
-	must(t, err)
-	ledger, err := meta.NewSolo(store, func() int64 { return time.Now().UnixNano() })
-	must(t, err)
-	t.Cleanup(func() { must(t, errors.Join(ledger.Close(), store.Close())) })
+	ledger := metatest.NewSolo(t, metatest.Now)
 	for i := range 5 {
 		_, err := Propose(t.Context(), ledger, "system:test", &metav1.Command{Kind: &metav1.Command_PutManifest{PutManifest: &metav1.PutManifest{
 			Repository: "app", Digest: fmt.Appendf(nil, "\x01%032d", i), MediaType: "m", Body: []byte("b"), Size: 1,

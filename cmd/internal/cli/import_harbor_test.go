@@ -16,6 +16,7 @@ import (
 
 	"github.com/pontoon-registry/pontoon/cmd/internal/harbor/harborconvert"
 	"github.com/pontoon-registry/pontoon/cmd/internal/harbor/harbortest"
+	"github.com/pontoon-registry/pontoon/meta/metatest"
 )
 
 // Requests for the project team in the recording.
@@ -123,8 +124,7 @@ func (h *harborImport) push(url, tag, content string) int {
 	}
 	d := digest.FromString(content)
 	send(http.MethodPost, "blobs/uploads/?digest="+d.String(), content)
-	const manifest = `{"schemaVersion":2,"layers":[],"config":{"mediaType":"application/vnd.oci.image.config.v1+json","digest":%q,"size":%d}}`
-	return send(http.MethodPut, "manifests/"+tag, fmt.Sprintf(manifest, d, len(content)))
+	return send(http.MethodPut, "manifests/"+tag, metatest.Image(content))
 }
 
 func TestImportedHarborAccessFollowsRemovals(t *testing.T) {

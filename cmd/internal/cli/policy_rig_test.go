@@ -20,7 +20,6 @@ import (
 	"time"
 
 	"github.com/opencontainers/go-digest"
-	"google.golang.org/protobuf/encoding/prototext"
 
 	"github.com/pontoon-registry/pontoon/api/admin"
 	"github.com/pontoon-registry/pontoon/api/oci"
@@ -28,7 +27,7 @@ import (
 	"github.com/pontoon-registry/pontoon/blobs/remotetest"
 	"github.com/pontoon-registry/pontoon/cluster/signature"
 	"github.com/pontoon-registry/pontoon/meta"
-	"github.com/pontoon-registry/pontoon/meta/kv"
+	"github.com/pontoon-registry/pontoon/meta/metatest"
 	"github.com/pontoon-registry/pontoon/meta/policy"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
@@ -71,11 +70,8 @@ func (*policyRig) Allows(policy.Identity, policy.Access) bool { return true }
 func withPolicyRig(t *testing.T, test func(*policyRig)) {
 	synctest.Test(t, func(t *testing.T) {
 		w := &policyRig{t: t, as: "root", dir: t.TempDir(), keys: map[meta.Digest]string{}}
-		store, err := kv.OpenMemory()
-		w.must(err)
-		w.Solo, err = meta.NewSolo(store, func() int64 { return time.Now().UnixNano() })
-		w.must(err)
-		t.Cleanup(func() { w.must(errors.Join(w.Close(), store.Close())) })
+		w.Solo = metatest.NewSolo(t, metatest.Now)
+		var err error
 		w.v2, err = oci.New(oci.Config{Ledger: w, Store: mem.New(0), StoreName: "main", Access: w, Delete: true})
 		w.must(err)
 		services, err := admin.New(admin.Config{
@@ -124,9 +120,7 @@ func (rig *policyRig) propose(c *metav1.Command) {
 
 func (rig *policyRig) do(format string, args ...any) {
 	rig.t.Helper()
-	c := &metav1.Command{}
-	rig.must(prototext.Unmarshal(fmt.Appendf(nil, format, args...), c))
-	rig.propose(c)
+	rig.propose(metatest.Command(rig.t, format, args...))
 }
 
 func (rig *policyRig) send(method, path, body string) {
@@ -144,12 +138,9 @@ func (rig *policyRig) push(reference, name string) meta.Digest {
 	repository, tag, _ := strings.Cut(reference, ":")
 	blob := digest.FromString(name)
 	rig.send(http.MethodPost, repository+"/blobs/uploads/?digest="+blob.String(), name)
-	body := fmt.Sprintf(`{"schemaVersion":2,"config":{"mediaType":"application/vnd.oci.image.config.v1+json","digest":%q,"size":%d},`+
-		`"layers":[{"mediaType":"application/vnd.oci.image.layer.v1.tar","digest":%[1]q,"size":%[2]d}]}`, blob, len(name))
+	body := metatest.Image(name, name)
 	rig.send(http.MethodPut, repository+"/manifests/"+tag, body)
-	d, err := meta.ParseDigest(digest.FromString(body).String())
-	rig.must(err)
-	return d
+	return metatest.Digest(digest.FromString(body))
 }
 
 // sign pushes cosign's signature tag for an image. verify treats it as a signature by the key.

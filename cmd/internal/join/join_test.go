@@ -16,7 +16,7 @@ import (
 	"github.com/pontoon-registry/pontoon/cluster/trust"
 	"github.com/pontoon-registry/pontoon/cmd/config"
 	"github.com/pontoon-registry/pontoon/meta"
-	"github.com/pontoon-registry/pontoon/meta/kv"
+	"github.com/pontoon-registry/pontoon/meta/metatest"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
@@ -37,11 +37,8 @@ func must(t *testing.T, err error) {
 
 func newTestNode(t *testing.T) *testNode {
 	n := &testNode{t: t, secrets: []string{trust.GenerateSecret()}}
-	store, err := kv.OpenMemory()
-	must(t, err)
-	solo, err := meta.NewSolo(store, func() int64 { return time.Now().Add(n.skew).UnixNano() })
-	must(t, err)
-	t.Cleanup(func() { solo.Close() })
+	solo := metatest.NewSolo(t, func() int64 { return time.Now().Add(n.skew).UnixNano() })
+	var err error
 	n.Trust, err = trust.New(n.secrets, "node", nil)
 	must(t, err)
 	n.Ledger, n.Log = solo, slog.New(slog.DiscardHandler)

@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"github.com/pontoon-registry/pontoon/meta"
-	"github.com/pontoon-registry/pontoon/meta/kv"
+	"github.com/pontoon-registry/pontoon/meta/metatest"
 )
 
 func check(t *testing.T, err error) {
@@ -15,12 +15,7 @@ func check(t *testing.T, err error) {
 }
 
 func TestOnlyEndedAttemptsAreSealed(t *testing.T) {
-	store, err := kv.OpenMemory()
-	check(t, err)
-	defer store.Close()
-	solo, err := meta.NewSolo(store, func() int64 { return 1 })
-	check(t, err)
-	defer solo.Close()
+	solo := metatest.NewSolo(t, func() int64 { return 1 })
 	b := NewBatch(solo)
 	expect := func(prefix string, sealed bool) (index uint64) {
 		t.Helper()

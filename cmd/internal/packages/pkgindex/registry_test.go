@@ -24,6 +24,7 @@ import (
 	"github.com/pontoon-registry/pontoon/meta"
 	"github.com/pontoon-registry/pontoon/meta/health"
 	"github.com/pontoon-registry/pontoon/meta/kv"
+	"github.com/pontoon-registry/pontoon/meta/metatest"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
@@ -116,11 +117,7 @@ func (r *registry) must(err error) {
 
 func (r *registry) do(format string, args ...any) *metav1.Result {
 	r.Helper()
-	c := &metav1.Command{}
-	r.must(prototext.Unmarshal(fmt.Appendf(nil, format, args...), c))
-	result, err := r.ledger.Propose(r.Context(), c)
-	r.must(err)
-	return result
+	return metatest.Do(r, r.ledger, format, args...)
 }
 
 // descriptor is a blob or a manifest. more has further members of its JSON.
