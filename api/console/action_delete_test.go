@@ -145,7 +145,7 @@ func TestInterruptedRestoreCanBeFinished(t *testing.T) {
 		return nil
 	}))
 	d.submit(undo).has("has not confirmed")
-	d.submit(deletion).lacks("Deleted")
+	d.submit(deletion).lacksWithStatus(http.StatusNotFound, "Deleted")
 	p := d.click(d.get("/ui/trash"), "Restore shop/app")
 	p.has("hidden until you finish the restore")
 	d.submit(p.form("undo")).has("Restored shop/app.")

@@ -15,6 +15,7 @@ import (
 	"github.com/pontoon-registry/pontoon/api/admin"
 	"github.com/pontoon-registry/pontoon/api/push"
 	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/metatest"
 	"github.com/pontoon-registry/pontoon/meta/policy"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
@@ -32,7 +33,7 @@ func (d *actionFixture) cacheWaitingImage() {
 	d.t.Helper()
 	d.harness.command(`put_remote {remote {name: "upstream" url: "https://upstream.example"}}`)
 	d.submit(d.get("/ui/admin/caches/edit").form("save-cache", "prefix", "hub/", "remote", "upstream", "allow", "**", "min_age", "3d")).has("Saved hub/**")
-	body := []byte(`{"schemaVersion":2,"mediaType":"` + v1.MediaTypeImageIndex + `","manifests":[]}`)
+	body := []byte(metatest.Index())
 	fetcher := d.pusher.Into("hub/app", push.Caller{Envelope: &metav1.Envelope{Actor: meta.Fetcher()}})
 	_, err := fetcher.Manifest(d.t.Context(), packedDigest(v1.Descriptor{Digest: digest.FromBytes(body)}), v1.MediaTypeImageIndex, body, nil, nil)
 	d.must(err)

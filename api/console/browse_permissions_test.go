@@ -65,7 +65,7 @@ func TestUnreadableRepositoriesAreHidden(t *testing.T) {
 	if p := s.get("/ui/repositories/bank/core"); !strings.HasPrefix(p.url, loginPath+"?next=") {
 		t.Errorf("a stranger ends at %s", p.url)
 	}
-	s.logIn("ben").get("/ui/repositories/bank/core").lacks("v7")
+	s.logIn("ben").get("/ui/repositories/bank/core").lacksWithStatus(http.StatusForbidden, "v7")
 	s.logIn("root").get(shopApp.ImageURL("v1")).has("bank/core:v7")
 }
 

@@ -6,20 +6,14 @@ import (
 	"testing"
 	"time"
 
-	"google.golang.org/protobuf/encoding/prototext"
-
 	"github.com/pontoon-registry/pontoon/meta"
-	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+	"github.com/pontoon-registry/pontoon/meta/metatest"
 )
 
 // command proposes a command given in text format, and returns its log index.
 func (g *harness) command(format string, args ...any) uint64 {
 	g.t.Helper()
-	c := &metav1.Command{}
-	g.must(prototext.Unmarshal(fmt.Appendf(nil, format, args...), c))
-	result, err := g.ledger.Propose(g.t.Context(), c)
-	g.must(err)
-	return result.GetIndex()
+	return metatest.Do(g.t, g.ledger, format, args...).GetIndex()
 }
 
 // pushWithUsage pushes an image with one layer of the given size, and records the given number of pulls.

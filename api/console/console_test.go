@@ -128,7 +128,7 @@ func TestANoticeIsShownOnceAndAsText(t *testing.T) {
 	if strings.Contains(p.body, "other.example") {
 		t.Error("the notice links to another site")
 	}
-	g.get("/ui/nothing").lacks("Copy:")
+	g.get("/ui/nothing").lacksWithStatus(http.StatusNotFound, "Copy:")
 }
 
 func TestErrorPageStatusAndAdvice(t *testing.T) {

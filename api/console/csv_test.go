@@ -66,7 +66,7 @@ func TestAFailedExportNeverLooksComplete(t *testing.T) {
 			})
 		})
 	}
-	g.get("/ui/early").wantStatus(http.StatusTooManyRequests).lacks("xxx")
+	g.get("/ui/early").lacksWithStatus(http.StatusTooManyRequests, "xxx")
 	res, err := g.client.Get(g.server.URL + "/ui/late")
 	g.must(err)
 	defer res.Body.Close()

@@ -3,6 +3,7 @@ package console
 import (
 	"net/http"
 	"net/url"
+	"slices"
 	"strings"
 	"testing"
 
@@ -56,11 +57,21 @@ func TestProjectAdminCannotSeeOrChangeAnotherProject(t *testing.T) {
 		}
 	}
 
+	// The status depends on the page. A server error or a rate limit would hide everything.
+	statuses := []int{http.StatusOK, http.StatusBadRequest, http.StatusForbidden, http.StatusNotFound, http.StatusConflict}
+	hides := func(p testPage, text string) {
+		t.Helper()
+		if !slices.Contains(statuses, p.status) {
+			t.Errorf("%s: got %d, expected one of %v", p.url, p.status, statuses)
+		}
+		p.lacksWithStatus(p.status, text)
+	}
 	d.logIn("ann")
 	for _, path := range paths {
 		p := d.get(path)
-		if p.lacks(secret); !strings.Contains(path, "bank") {
-			p.lacks("bank")
+		hides(p, secret)
+		if !strings.Contains(path, "bank") {
+			hides(p, "bank")
 		}
 		if rest, ok := strings.CutPrefix(path, projectsPath+"bank/"); ok {
 			p.wantStatus(http.StatusNotFound)
@@ -69,7 +80,8 @@ func TestProjectAdminCannotSeeOrChangeAnotherProject(t *testing.T) {
 	}
 	for _, f := range forms {
 		p := d.submit(f)
-		if p.lacks(secret); strings.Contains(p.body, `class="note notice good"`) {
+		hides(p, secret)
+		if strings.Contains(p.body, `class="note notice good"`) {
 			t.Errorf("%s accepted %v:\n%s", f.action, f.values, p.text())
 		}
 	}

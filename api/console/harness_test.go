@@ -19,7 +19,7 @@ import (
 	"github.com/pontoon-registry/pontoon/api/admin"
 	"github.com/pontoon-registry/pontoon/api/auth"
 	"github.com/pontoon-registry/pontoon/meta"
-	"github.com/pontoon-registry/pontoon/meta/kv"
+	"github.com/pontoon-registry/pontoon/meta/metatest"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 )
 
@@ -65,14 +65,7 @@ func newHarnessWith(t testing.TB, logins auth.Config, changes ...func(*admin.Con
 	t.Helper()
 	g := &harness{t: t, header: http.Header{}}
 	g.clock.Store(time.Now().UnixNano())
-	store, err := kv.OpenMemory()
-	g.must(err)
-	g.ledger, err = meta.NewSolo(store, g.clock.Load)
-	g.must(err)
-	t.Cleanup(func() {
-		g.must(g.ledger.Close())
-		g.must(store.Close())
-	})
+	g.ledger = metatest.NewSolo(t, g.clock.Load)
 	services := admin.Config{
 		Ledger: g.ledger, Members: stubNode{}, Trust: stubNode{}, Audit: &g.audit,
 		Membership: struct{ admin.Membership }{}, Collector: idleCollector{}, Backups: struct{ admin.Backups }{},
@@ -211,8 +204,16 @@ func (p testPage) has(texts ...string) {
 	}
 }
 
+// lacks checks that the page has the status 200 and shows none of the texts.
 func (p testPage) lacks(texts ...string) {
 	p.t.Helper()
+	p.lacksWithStatus(http.StatusOK, texts...)
+}
+
+// lacksWithStatus is like lacks for any status. The status is required, because an unexpected error page lacks nearly every text.
+func (p testPage) lacksWithStatus(status int, texts ...string) {
+	p.t.Helper()
+	p.wantStatus(status)
 	visible := p.text()
 	for _, text := range texts {
 		if strings.Contains(visible, text) {

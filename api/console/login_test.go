@@ -36,7 +36,7 @@ func TestLoginReturnsToRequestedPage(t *testing.T) {
 	}
 	p = g.post(loginPath, url.Values{"user": {"root"}, "password": {"a wrong password"}, "next": {wanted}})
 	p.has("Login failed", "The username or password is incorrect")
-	p.lacks("authentication required")
+	p.lacksWithStatus(http.StatusForbidden, "authentication required")
 	if p.status != http.StatusForbidden || strings.Contains(p.body, "a wrong password") || !strings.Contains(p.body, `value="root"`) {
 		t.Errorf("got %d: %s", p.status, p.body)
 	}

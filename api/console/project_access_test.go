@@ -18,7 +18,7 @@ func TestDeniedMemberFindsRoleAdminsAndRules(t *testing.T) {
 	p := d.click(d.get("/ui/projects/shop/members").wantStatus(http.StatusForbidden), accessLink)
 	p.has("developer: pull and push shop/** user:ben", "user:ann", "Freeze stocktaking", "Immutable tags shop/seed",
 		"Signature rule shop/signed", "Vulnerability rule shop/sound", "Retention rule shop/dev Keeps the newest 3")
-	d.get("/ui/repositories/bank/app").wantStatus(http.StatusForbidden).lacks(accessLink)
+	d.get("/ui/repositories/bank/app").lacksWithStatus(http.StatusForbidden, accessLink)
 
 	d.get(denialsPath).lacks(accessLink)
 	d.grant("user:ben", "viewer", "other/**")

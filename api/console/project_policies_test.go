@@ -56,7 +56,7 @@ func TestProjectAdminManagesSignersAndRules(t *testing.T) {
 	signer := d.get(shopPolicies + "/signer")
 	p := d.submit(signer.form("save-signer", "name", "release", "key", "-----BEGIN PRIVATE KEY-----\nhunter2")).wantStatus(http.StatusBadRequest)
 	p.has("This is a private key")
-	p.lacks("hunter2")
+	p.lacksWithStatus(http.StatusBadRequest, "hunter2")
 	d.submit(signer.form("save-signer", "name", "release", "key", pastedKey)).has("release was saved", "1 public key")
 	d.submit(signer.form("save-signer", "name", "release", "key", "other")).wantStatus(http.StatusBadRequest).has("used twice")
 	if got := d.shopPolicy().GetSigners()[0].GetKey().GetPem(); got != "-----BEGIN PUBLIC KEY-----\nkey\n-----END PUBLIC KEY-----\n" {
