@@ -25,6 +25,7 @@ import (
 	"github.com/pontoon-registry/pontoon/blobs/remote"
 	"github.com/pontoon-registry/pontoon/blobs/remotetest"
 	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/metatest"
 	"github.com/pontoon-registry/pontoon/meta/policy"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 	"github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1/adminv1connect"
@@ -91,9 +92,8 @@ func (rig *mirrorRig) pushBuilds(n int) {
 
 // addWithConfig adds a manifest without layers to a registry.
 func addWithConfig(r *remotetest.Registry, repository, tag, configType, config string) remotetest.Image {
-	blob := r.AddBlob(repository, []byte(config))
-	body := fmt.Appendf(nil, `{"schemaVersion":2,"mediaType":%q,"config":{"mediaType":%q,"digest":%q,"size":%d},"layers":[]}`,
-		v1.MediaTypeImageManifest, configType, blob.Digest, blob.Size)
+	r.AddBlob(repository, []byte(config))
+	body := []byte(metatest.Artifact(configType, config))
 	return remotetest.Image{Descriptor: r.AddManifest(repository, tag, v1.MediaTypeImageManifest, body), Body: body}
 }
 

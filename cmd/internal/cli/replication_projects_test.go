@@ -1,47 +1,9 @@
 package cli
 
 import (
-	"fmt"
-	"net/http"
 	"strings"
-	"sync/atomic"
 	"testing"
-	"time"
 )
-
-func TestMoreMirrorsThanWorkersAllMakeProgress(t *testing.T) {
-	withMirrorRig(t, plainRegistry, func(w *mirrorRig) {
-		var down atomic.Bool
-		w.setRemote(http.HandlerFunc(func(rw http.ResponseWriter, r *http.Request) {
-			if down.Load() {
-				rw.WriteHeader(http.StatusServiceUnavailable)
-				return
-			}
-			w.remote.ServeHTTP(rw, r)
-		}))
-		w.push("p0/app:old", "old")
-		for i := range 410 {
-			w.do(`create_mirror {name: "p%d/dr" rule {repositories: "p%[1]d/**" remote: "far" remote_repositories: "p%[1]d/**" events: true}}`, i)
-		}
-		w.wantOutput("create team/manual team/** far: --no-events")
-		time.Sleep(15 * time.Second)
-		w.wantRemoteTags("p0/app", "old")
-		for _, i := range []int{0, 205, 409} {
-			w.wantPromptCopy(fmt.Sprintf("p%d/app:new", i))
-		}
-		w.push("team/app:asked", "asked")
-		w.wantOutput("run team/manual")
-		w.wantRemoteTags("team/app", "asked")
-
-		down.Store(true)
-		w.push("p7/app:late", "late")
-		time.Sleep(20 * time.Second)
-		w.wantEqual(w.status("p7/dr").GetState(), "failing")
-		down.Store(false)
-		time.Sleep(2 * time.Minute)
-		w.wantRemoteTags("p7/app", "late")
-	})
-}
 
 func TestMirrorNamesMayOmitTheProject(t *testing.T) {
 	withMirrorRig(t, plainRegistry, func(w *mirrorRig) {

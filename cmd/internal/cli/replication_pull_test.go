@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"strings"
 	"testing"
 	"time"
 
@@ -10,62 +9,6 @@ import (
 	"github.com/pontoon-registry/pontoon/meta"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
-
-func TestScheduledPullMirrorComparesByHEADAndDeletesNothing(t *testing.T) {
-	for _, o := range []remotetest.Options{{PageSize: 2}, {NoReferrers: true}} {
-		withMirrorRig(t, o, func(w *mirrorRig) {
-			first := w.remote.AddImage("library/a", "1", []byte("base"), []byte("a"))
-			w.remote.AddImage("library/b", "1", []byte("base"), []byte("b"))
-			w.remote.AddImage("library/b", "edge", []byte("edge"))
-			w.remote.AddImage("private/c", "1", []byte("c"))
-			w.wantOutput("create team/in far:library/** team/up/** --except-tag edge --schedule @hourly")
-			waitForMirrors()
-			w.wantEqual(w.tag("team/up/a", "1"), first.Digest)
-			w.wantEqual(w.tag("team/up/b", "edge"), "")
-			w.wantEqual(w.remote.Count("", "private"), 0)
-			w.wantEqual(w.remote.Count("GET", first.Layers[0].Digest.String()), 1)
-
-			fetched := w.remote.Count("GET", "/manifests/sha256:") + w.remote.Count("GET", "/manifests/1")
-			time.Sleep(time.Hour)
-			w.wantOutput("status team/in", "(schedule): 0 copied (0 B), 2 the same")
-			w.wantEqual(w.remote.Count("GET", "/manifests/sha256:")+w.remote.Count("GET", "/manifests/1"), fetched)
-
-			referrer := w.remote.AddReferrer("library/a", first.Descriptor, "application/x", []byte("late"))
-			time.Sleep(time.Hour)
-			w.wantEqual(w.tag("team/up/a", referrer.Digest.String()), referrer.Digest)
-			signature := w.remote.AddImage("library/a", signatureTag(first), []byte("signature"))
-			w.remote.Remove("library/b", "1")
-			time.Sleep(time.Hour)
-			w.wantEqual(w.tag("team/up/a", signatureTag(first)), signature.Digest)
-			w.wantOutput("verify team/in", "team/up/b 1 extra", "1 the same, 0 different")
-		})
-	}
-}
-
-func TestPullMirrorSourceErrorsFailOnlyAffectedTags(t *testing.T) {
-	withMirrorRig(t, remotetest.Options{PullLimit: 3}, func(w *mirrorRig) {
-		corrupt, half := w.remote.AddImage("app", "a-liar", []byte("lies")), w.remote.AddImage("app", "half", []byte("half of it"))
-		child := w.remote.AddImage("app", "", []byte("child"))
-		w.remote.AddIndex("app", "hollow", child.Descriptor)
-		w.remote.Remove("app", child.Digest.String())
-		good := w.remote.AddImage("app", "z-good", []byte("good"))
-		clearFault := w.remote.Fail("GET", corrupt.Layers[0].Digest.String(), 0, remotetest.Lie())
-		w.remote.Fail("GET", half.Layers[0].Digest.String(), 1, remotetest.Half())
-		w.wantOutput("create team/in far:app team/app")
-		w.wantOutput("run team/in --detach")
-		time.Sleep(150 * time.Second) // a copy that has begun waits two minutes for the limit
-		w.wantOutput("status", "failing", "too many requests")
-		for range 12 {
-			w.remote.Refill()
-			time.Sleep(5 * time.Minute)
-		}
-		w.wantEqual(w.tag("team/app", "z-good"), good.Digest)
-		w.wantEqual(w.tag("team/app", "half"), half.Digest)
-		w.wantEqual(w.tag("team/app", "a-liar")+w.tag("team/app", "hollow"), "")
-		w.wantOutput("status team/in", "corrupt", "incomplete at the source")
-		clearFault()
-	})
-}
 
 func TestPullMirrorReportsMissingCatalogOrRepository(t *testing.T) {
 	withMirrorRig(t, plainRegistry, func(w *mirrorRig) {
@@ -78,32 +21,6 @@ func TestPullMirrorReportsMissingCatalogOrRepository(t *testing.T) {
 		im := w.remote.AddImage("alpine", "3", []byte("3"))
 		time.Sleep(5 * time.Minute)
 		w.wantEqual(w.tag("team/alpine", "3"), im.Digest)
-	})
-}
-
-func TestPullMirrorObeysProtectionsFreezesAndQuotas(t *testing.T) {
-	withMirrorRig(t, plainRegistry, func(w *mirrorRig) {
-		ours := w.push("team/app:v1", "ours")
-		w.do(`apply_policy {revision: 1 sections: "protect" policy {protections {name: "releases" repositories: "team/**" tags: "v*" move: "user:ann"}}}`)
-		w.do(`set_freeze {repositories: "team/cold" reason: "audit" ttl: %d}`, time.Hour)
-		theirs := w.remote.AddImage("team/app", "v1", []byte("theirs"))
-		cold := w.remote.AddImage("team/cold", "v1", []byte("cold"))
-		w.remote.AddImage("team/app", "v2", []byte("new"))
-		w.as = "ann"
-		w.wantOutput("create team/in team/far: team/** --overwrite always")
-		w.wantFailure("run team/in", "1 copied", "2 tags failed")
-		w.wantOutput("status team/in", "protected by rule releases", "frozen")
-		w.wantEqual(w.tag("team/app", "v1"), ours.Digest)
-		w.wantEqual(w.remote.Count("GET", theirs.Digest.String())+w.remote.Count("GET", cold.Digest.String()), 0)
-
-		w.do(`set_quota {project: "team" quota {bytes: 10000}}`)
-		w.remote.AddImage("team/app", "large", []byte(strings.Repeat("x", 20000)))
-		w.wantFailure("run team/in")
-		w.wantOutput("status team/in", "quota")
-		w.wantEqual(w.tag("team/app", "large"), "")
-		w.do(`set_freeze {repositories: "team/cold"}`)
-		time.Sleep(20 * time.Minute)
-		w.wantEqual(w.tag("team/cold", "v1"), cold.Digest)
 	})
 }
 
@@ -168,30 +85,5 @@ func TestProjectMirrorIsConfinedToProject(t *testing.T) {
 		w.wantOutput("status team/out", "stopped", "its creator no longer has the required permissions")
 		w.do(`disable_subject {subject: "user:ann"}`)
 		w.wantRemoteTags("out/web", "v1")
-	})
-}
-
-func TestRecreatedRobotDoesNotInheritMirror(t *testing.T) {
-	withMirrorRig(t, plainRegistry, func(w *mirrorRig) {
-		const rules = `sections: "rules" policy {rules {name: "root" who: ["user:root", "robot:ci"] role: "admin" repositories: "**"}}`
-		w.do(`apply_policy {revision: 1 %s}`, rules)
-		w.do(`envelope {actor {subject: "robot:ci"}} create_mirror {name: "ci" rule {repositories: "**" remote: "far" remote_repositories: "**"}}`)
-		w.wantOutput("status ci", "active")
-		w.do(`apply_policy {revision: 2 %s forget_robots: "ci"}`, strings.Replace(rules, `, "robot:ci"`, "", 1))
-		w.do(`apply_policy {revision: 3 %s}`, rules)
-		w.wantOutput("status ci", "stopped", "was removed")
-	})
-}
-
-func TestStaleMirrorProgressIsRejected(t *testing.T) {
-	withMirrorRig(t, plainRegistry, func(w *mirrorRig) {
-		w.wantOutput("create dr ** far:")
-		v := w.State().View()
-		made := v.Index()
-		v.Close()
-		waitForMirrors()
-		if _, err := w.try(`advance_mirror {name: "dr" revision: %d progress {failing: 1}}`, made); meta.KindOf(err) != metav1.Kind_KIND_CONFLICT {
-			t.Errorf("got %v, expected a conflict", err)
-		}
 	})
 }

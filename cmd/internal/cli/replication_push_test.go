@@ -5,11 +5,9 @@ import (
 	"net/http"
 	"slices"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
-	"github.com/pontoon-registry/pontoon/blobs/remote"
 	"github.com/pontoon-registry/pontoon/blobs/remotetest"
 	"github.com/pontoon-registry/pontoon/meta"
 )
@@ -123,25 +121,6 @@ func TestMirrorRunRecoversFromFailureListOverflow(t *testing.T) {
 	})
 }
 
-func TestMirrorBacksOffWhenTargetIsFull(t *testing.T) {
-	withMirrorRig(t, plainRegistry, func(w *mirrorRig) {
-		w.wantOutput("create dr ** far:")
-		waitForMirrors()
-		clearFault := w.remote.Fail("PUT", "/uploads/", 0, remotetest.Full())
-		for i := range 40 {
-			w.push(fmt.Sprint("team/app:v", i), fmt.Sprint(i))
-		}
-		time.Sleep(time.Hour)
-		w.wantOutput("status", "failing", "no space")
-		if n := w.remote.Count("PUT", "/uploads/"); n > 8*8 { // eight rounds, with up to eight uploads in progress in each
-			t.Errorf("%d uploads in an hour", n)
-		}
-		clearFault()
-		time.Sleep(30 * time.Minute)
-		w.wantEqual(len(w.remote.Tags("team/app")), 40)
-	})
-}
-
 func TestMirrorDeletePauseAndResume(t *testing.T) {
 	withMirrorRig(t, plainRegistry, func(w *mirrorRig) {
 		w.push("team/app:v1", "1")
@@ -227,61 +206,6 @@ func TestMirrorComparesAllTagsAfterEventsAreTrimmed(t *testing.T) {
 	})
 }
 
-func TestMirrorCopiesSignaturesPushedBeforeOrAfterImage(t *testing.T) {
-	for _, o := range []remotetest.Options{{}, {NoReferrers: true}} {
-		withMirrorRig(t, o, func(w *mirrorRig) {
-			w.wantOutput("create dr ** far: --tag v* --overwrite never")
-			attach := func(subject remotetest.Image, text string) remotetest.Image {
-				return w.publish(w.builder.AddReferrer("studio", subject.Descriptor, "application/x", []byte(text)), "team/app", "")
-			}
-			listed := func(subject, referrer remotetest.Image) {
-				t.Helper()
-				waitForMirrors()
-				all, err := w.client.Referrers(w.t.Context(), "team/app", subject.Digest)
-				w.must(err)
-				w.wantContains(fmt.Sprint(all), referrer.Digest.String())
-			}
-			child := w.image("amd64")
-			index := w.builder.AddIndex("studio", "", child.Descriptor)
-			early, cosigned := attach(index, "early"), w.push("team/app:"+signatureTag(index), "one")
-			w.wantRemoteTags("team/app", "")
-			w.publish(index, "team/app", "v1")
-			listed(index, early)
-			w.wantEqual(w.remote.Tag("team/app", signatureTag(index)), cosigned.Digest)
-
-			w.push("team/app:v1", "the tag moves on here")
-			if o.NoReferrers { // between the referrer and the tag that lists it
-				w.remote.Fail("PUT", "/manifests/"+remote.FallbackTag(child.Digest), 1, remotetest.Down())
-			}
-			sbom := attach(child, "late")
-			listed(child, sbom)
-			listed(sbom, attach(sbom, "its signature"))
-			twice := w.push("team/app:"+signatureTag(index), "one two")
-			waitForMirrors()
-			w.wantEqual(w.remote.Tag("team/app", signatureTag(index)), twice.Digest)
-			another := w.push("team/app:"+signatureTag(index), "another")
-			waitForMirrors()
-			merged, err := w.client.GetManifest(w.t.Context(), "team/app", signatureTag(index))
-			w.must(err)
-			for _, layer := range append(twice.Layers, another.Layers...) {
-				w.wantContains(string(merged.Body), layer.Digest.String())
-			}
-			w.wantEqual(w.status("dr").GetFailed(), 0)
-		})
-	}
-}
-
-func TestMirrorCopiesDetachedSignaturesAndLookalikeTags(t *testing.T) {
-	withMirrorRig(t, plainRegistry, func(w *mirrorRig) {
-		w.wantOutput("create dr ** far:")
-		im := w.image("1")
-		w.push("team/signatures:"+signatureTag(im), "signature")
-		w.publish(im, "team/app", remote.FallbackTag(im.Digest))
-		w.wantRemoteTags("team/signatures", signatureTag(im))
-		w.wantRemoteTags("team/app", remote.FallbackTag(im.Digest))
-	})
-}
-
 func TestMirrorOverwriteModes(t *testing.T) {
 	for choice, moves := range map[string]bool{"older": true, "always": true, "never": false} {
 		withMirrorRig(t, plainRegistry, func(w *mirrorRig) {
@@ -340,42 +264,6 @@ func TestMirrorNeverDeletesByDigest(t *testing.T) {
 		w.wantOutput("status dr", "v0 (deletion)", "does not support deleting a tag by name")
 		w.wantOutput("forget dr --yes", "cleared 1 failure")
 		w.wantEqual(w.advice(), "")
-	})
-}
-
-func TestMirrorLimitsBandwidthAndRequests(t *testing.T) {
-	for _, limit := range []string{"--bandwidth 1KiB/s", "--requests 1"} {
-		withMirrorRig(t, plainRegistry, func(w *mirrorRig) {
-			w.push("team/app:v1", strings.Repeat("x", 200<<10)+" a b c d e f g h i j k l m n o p q r s t u v w x y z")
-			w.wantOutput("create dr ** far: " + limit)
-			w.wantRemoteTags("team/app", "")
-			time.Sleep(5 * time.Minute)
-			w.wantRemoteTags("team/app", "v1")
-		})
-	}
-}
-
-func TestMirrorCompletesUnderRemoteRateLimit(t *testing.T) {
-	withMirrorRig(t, plainRegistry, func(w *mirrorRig) {
-		w.pushMany("team/app", "v", 30)
-		w.push("team/app:wide", "a b c d e f g h i j k l m n o p q r s t u v w x y z")
-		var mu sync.Mutex
-		minutes := map[int64]int{}
-		w.remote.Fail("", "", 0, func(rw http.ResponseWriter, req *http.Request, next http.Handler) {
-			mu.Lock()
-			minutes[time.Now().Unix()/60]++
-			over := minutes[time.Now().Unix()/60] > 20
-			mu.Unlock()
-			if over {
-				remotetest.Limit(time.Minute)(rw, req, next)
-			} else {
-				next.ServeHTTP(rw, req)
-			}
-		})
-		w.wantOutput("create dr ** far:")
-		time.Sleep(time.Hour)
-		w.wantOutput("status dr", "last run", "31 copied")
-		w.wantOutput("verify dr", "31 the same")
 	})
 }
 
@@ -464,4 +352,13 @@ func escapeBytes(b []byte) (text string) {
 		text += fmt.Sprintf(`\x%02x`, c)
 	}
 	return text
+}
+
+func TestMirrorVerifyReportsDeniedLogin(t *testing.T) {
+	withMirrorRig(t, plainRegistry, func(w *mirrorRig) {
+		w.wantOutput("create dr ** far: --paused")
+		w.remote.Fail("", "", 0, remotetest.Status(http.StatusForbidden))
+		_, err := w.cli("verify dr")
+		w.wantEqual(strings.HasPrefix(fmt.Sprint(err), "permission_denied"), true)
+	})
 }

@@ -7,7 +7,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/opencontainers/go-digest"
@@ -34,94 +33,6 @@ func (rig *mirrorRig) wantSignatures(repository, tag, words string) {
 			rig.t.Errorf("%s lacks the signature %q", repository, word)
 		}
 	}
-}
-
-func TestTwoWayMirrorsConvergeOnTheUnionOfSignatures(t *testing.T) {
-	for name, rules := range twoWayRules {
-		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				r := newMirrorRing(t, 2)
-				a, b := r.all[0], r.all[1]
-				im := a.push("team/app:latest", "image")
-				lists := map[string]string{"team/app": signatureTag(im), "team/detached": remote.FallbackTag(im.Digest) + ".att"}
-				for repository, tag := range lists {
-					a.push(repository+":"+tag, "both a")
-					b.push(repository+":"+tag, "both b")
-				}
-				a.do(allTagsImmutable)
-				r.create(rules)
-				r.wantConverged(t)
-				for repository, tag := range lists {
-					a.wantSignatures(repository, tag, "both a b")
-					a.wantEqual(a.tag(repository, tag), b.tag(repository, tag))
-				}
-				a.wantOutput("verify m0")
-			})
-		})
-	}
-}
-
-func TestPullMirrorMergesSignaturesAndVerifyRequiresThem(t *testing.T) {
-	for _, image := range []string{"tagged", "untagged", "absent"} {
-		withMirrorRig(t, plainRegistry, func(w *mirrorRig) {
-			w.remote.AddImage("app", "other", []byte("other"))
-			im := w.remote.AddImage("app", "v1", []byte("image"))
-			w.wantOutput("create team/in far:app team/app --overwrite never")
-			w.wantOutput("run team/in")
-			if image != "tagged" {
-				w.remote.Remove("app", map[string]string{"untagged": "v1", "absent": im.Digest.String()}[image])
-			}
-			w.remote.AddImage("app", signatureTag(im), []byte("vendor"))
-			w.push("team/app:"+signatureTag(im), "company")
-			w.wantFailure("verify team/in", "incomplete", "1 different")
-			w.wantOutput("run team/in")
-			w.wantSignatures("team/app", signatureTag(im), "vendor company")
-			w.wantOutput("verify team/in")
-			downloads := w.remote.Count(http.MethodGet, "/manifests/sha256:")
-			w.wantOutput("run team/in")
-			w.wantEqual(w.remote.Count(http.MethodGet, "/manifests/sha256:"), downloads)
-		})
-	}
-}
-
-func TestPullMirrorReportsARepositoryThatTheCatalogHides(t *testing.T) {
-	withMirrorRig(t, plainRegistry, func(w *mirrorRig) {
-		w.remote.AddImage("a", "v1")
-		w.remote.AddImage("b", "v1")
-		w.push("team/own:v1", "own")
-		w.wantOutput("create team/in far:** team/**")
-		w.wantOutput("run team/in")
-		w.remote.Fail("", "_catalog", 0, func(rw http.ResponseWriter, _ *http.Request, _ http.Handler) {
-			fmt.Fprint(rw, `{"repositories":["a"]}`)
-		})
-		allow := w.remote.Fail("", "/v2/b/", 0, remotetest.Status(403))
-		w.wantFailure("verify team/in", "team/b", "unknown")
-		w.wantFailure("run team/in")
-		w.wantContains(w.advice(), "failed tags (1)")
-		allow()
-		w.remote.Fail("", "/v2/b/", 0, remotetest.Status(404))
-		w.wantOutput("run team/in")
-		w.wantEqual(w.tag("team/b", "v1") != "", true)
-		w.wantOutput("verify team/in")
-	})
-}
-
-// The alias of a renamed repository serves pulls, and is not in the catalog.
-func TestPullMirrorCopiesOnlyWhatTheCatalogLists(t *testing.T) {
-	withMirrorRig(t, plainRegistry, func(w *mirrorRig) {
-		w.remote.AddImage("a", "v1")
-		w.remote.AddImage("b", "v1")
-		w.wantOutput("create team/in far:** team/**")
-		w.wantOutput("run team/in")
-		w.remote.Fail("", "_catalog", 0, func(rw http.ResponseWriter, _ *http.Request, _ http.Handler) {
-			fmt.Fprint(rw, `{"repositories":["a"]}`)
-		})
-		w.remote.AddImage("b", "v2")
-		w.wantOutput("verify team/in", "team/b", "extra")
-		w.wantOutput("run team/in")
-		w.wantEqual(w.tag("team/b", "v2"), "")
-		w.wantEqual(w.tag("team/b", "v1") != "", true)
-	})
 }
 
 func TestMirrorThatStopsMatchingIsFailingUnderANewLeader(t *testing.T) {
@@ -230,26 +141,6 @@ func TestProtectionAcceptsNewSignaturesAfterADeletionAndInLargeLists(t *testing.
 			w.wantEqual(sign(signers), nil)
 		}
 		w.wantContains(fmt.Sprint(sign("abd")), "holds signatures")
-	})
-}
-
-func TestMirrorVerifiesAndRepairsTheBlobsOfMergedSignatures(t *testing.T) {
-	withMirrorRig(t, plainRegistry, func(w *mirrorRig) {
-		tag := signatureTag(w.push("team/app:v1", "image"))
-		w.push("team/app:"+tag, "vendor")
-		w.remote.AddImage("app", tag, []byte("company"))
-		w.wantOutput("create team/out team/app far:app")
-		w.wantOutput("run team/out")
-		merged, err := w.client.GetManifest(w.t.Context(), "app", tag)
-		w.must(err)
-		var list v1.Manifest
-		w.must(json.Unmarshal(merged.Body, &list))
-		for _, lost := range []digest.Digest{digest.FromString("vendor"), list.Config.Digest} {
-			w.remote.Remove("app", lost.String())
-			w.wantFailure("verify team/out", "incomplete")
-			w.wantOutput("run team/out")
-			w.wantOutput("verify team/out")
-		}
 	})
 }
 

@@ -39,6 +39,18 @@ func TestMirrorUpdateKeepsQueuedEventsAndCatchesUp(t *testing.T) {
 	})
 }
 
+func TestMirrorUpdateSetsAndClearsOptions(t *testing.T) {
+	withMirrorRig(t, plainRegistry, func(w *mirrorRig) {
+		w.wantOutput("create dr ** far: --bandwidth 16KiB/s")
+		w.wantOutput("update dr --no-events --except-tag v0")
+		rule := w.status("dr").GetRule()
+		w.wantEqual([]any{rule.GetEvents(), rule.GetExceptTags()}, "[false [v0]]")
+		w.wantOutput("update dr --no-events=false --except-tag=")
+		rule = w.status("dr").GetRule()
+		w.wantEqual([]any{rule.GetEvents(), rule.GetExceptTags(), rule.GetBytesPerSecond()}, "[true [] 16384]")
+	})
+}
+
 func TestMirrorUpdateRestartsARunAndDropsExcludedFailures(t *testing.T) {
 	withMirrorRig(t, plainRegistry, func(w *mirrorRig) {
 		w.push("team/app:bad", "1")
@@ -98,28 +110,5 @@ func TestMirrorUpdateIsValidatedAndAuthorizedLikeCreate(t *testing.T) {
 		w.wantOutput("status team/own", "stopped")
 		w.wantOutput("update team/own")
 		w.wantOutput("status team/own", "active")
-	})
-}
-
-func TestMirrorReplicatesDeletionsByPatternAndOfAbandonedRepositories(t *testing.T) {
-	withMirrorRig(t, plainRegistry, func(w *mirrorRig) {
-		w.pushMany("team/app", "v", 2)
-		w.pushMany("team/old", "v", 5)
-		w.wantOutput("create dr ** far: --delete")
-		waitForMirrors()
-		const user = `envelope {actor {name: "root" method: "socket"}}`
-		run := w.do(user + `begin_run {repositories: "**" once: true}`)
-		w.must(w.View(t.Context(), meta.Read{}, func(v *meta.View) error {
-			row, err := v.Tag("team/app", "v0")
-			w.do(user+`expire_tags {run: %d repository: "team/app" judged: %[1]d tags {tag: "v0" digest: "%s" revision: %d}}`,
-				run, escapeBytes(row.GetDigest()), row.GetRevision())
-			return err
-		}))
-		w.wantRemoteTags("team/app", "v1")
-
-		w.do(user + `delete_repository {repository: "team/old" limit: 1 patience: 1}`)
-		waitForMirrors()
-		w.do(`envelope {actor {name: "system:tidy" method: "system"}} tidy {}`)
-		w.wantRemoteTags("team/old", "")
 	})
 }

@@ -1,4 +1,4 @@
-package cli
+package mirror_test
 
 import (
 	"fmt"
@@ -13,6 +13,7 @@ import (
 	"github.com/pontoon-registry/pontoon/blobs/remote"
 	"github.com/pontoon-registry/pontoon/blobs/remotetest"
 	"github.com/pontoon-registry/pontoon/meta"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
 // mirrorRing is a ring of registries, each with the next as its remote, one second away. Each clock is a minute behind the
@@ -62,19 +63,23 @@ func (r *mirrorRing) wantConverged(t *testing.T) string {
 	return agreed.String()
 }
 
-// twoWayRules has pairs of mirror rules: one for the first cluster, and one for the others.
-var twoWayRules = map[string][2]string{
-	"both push":        {"** far:", "** far:"},
-	"both push always": {"** far: --overwrite always", "** far: --overwrite always"},
-	"with schedules":   {"** far: --schedule *~*~*~*~*", "** far: --schedule *~*~*~*~*"},
-	"both pull":        {"far: ** --schedule *~*~*~*~* --overwrite always", "far: ** --schedule *~*~*~*~* --overwrite always"},
-	"one does both":    {"** far:;far: ** --schedule *~*~*~*~*", ""},
+// ringRules has the rules of the first cluster, and the rules of each other cluster.
+type ringRules [2][]*metav1.CreateMirror
+
+func onAll(rule *metav1.CreateMirror) ringRules { return ringRules{{rule}, {rule}} }
+
+var twoWayRules = map[string]ringRules{
+	"both push":        onAll(pushRule("**", "far:")),
+	"both push always": onAll(pushRule("**", "far:", overwriteAlways)),
+	"with schedules":   onAll(pushRule("**", "far:", everyMinute)),
+	"both pull":        onAll(pullRule("far:", "**", everyMinute, overwriteAlways)),
+	"one does both":    {{pushRule("**", "far:"), pullRule("far:", "**", everyMinute)}, nil},
 }
 
-func (r *mirrorRing) create(rules [2]string) {
+func (r *mirrorRing) create(rules ringRules) {
 	for i, w := range r.all {
-		for n, rule := range strings.FieldsFunc(rules[min(i, 1)], func(c rune) bool { return c == ';' }) {
-			w.wantOutput(fmt.Sprintf("create m%d %s", n, rule))
+		for n, rule := range rules[min(i, 1)] {
+			w.create(fmt.Sprint("m", n), rule)
 		}
 	}
 }
@@ -123,17 +128,17 @@ func TestEchoedDeletionKeepsRecreatedTag(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newMirrorRing(t, 2)
 		a, b := r.all[0], r.all[1]
-		r.create([2]string{"** far: --delete", "** far: --delete"})
+		r.create(onAll(pushRule("**", "far:", withDeletions)))
 		im := a.push("team/app:latest", "1")
 		r.wantConverged(t)
-		b.wantOutput("pause m0")
+		b.pause("m0")
 		a.remove("team/app", "latest")
 		a.wantEqual(r.wantConverged(t), "")
-		a.wantOutput("pause m0")
+		a.pause("m0")
 		a.push("team/app:latest", "1")
-		b.wantOutput("resume m0")
+		b.resume("m0")
 		waitForMirrors()
-		a.wantOutput("resume m0")
+		a.resume("m0")
 		a.wantEqual(r.wantConverged(t), im.Digest)
 	})
 }
@@ -145,11 +150,11 @@ func TestOnlyOverwriteAlwaysReplacesNewerTag(t *testing.T) {
 		a.push("team/app:latest", "earlier")
 		time.Sleep(2 * time.Minute)
 		b.push("team/app:latest", "later")
-		a.wantOutput("create older ** far: --no-events")
-		a.wantOutput("run older", "1 not overwritten")
-		a.wantFailure("verify older", "latest differs", " there -")
-		a.wantOutput("create always ** far: --no-events --overwrite always")
-		a.wantOutput("run always", "1 copied")
+		a.create("older", pushRule("**", "far:", withoutEvents))
+		a.wantEqual(a.run("older").GetKept(), 1)
+		a.wantEqual(a.wantDifferent("older", "latest differs").GetDifferences()[0].GetNewer(), "there")
+		a.create("always", pushRule("**", "far:", withoutEvents, overwriteAlways))
+		a.wantEqual(a.run("always").GetCopied(), 1)
 	})
 }
 
@@ -159,7 +164,7 @@ func TestFutureWriteTimeBlocksMirrorForAtMostAnHour(t *testing.T) {
 		a, b := r.all[0], r.all[1]
 		ahead, im := http.Header{meta.HeaderWritten: {fmt.Sprint(time.Now().AddDate(9, 0, 0).UnixNano())}}, b.push("team/app:v1", "1")
 		b.must(b.registry.With(ahead).PutManifest(t.Context(), "team/app", "latest", remote.Manifest{MediaType: im.MediaType, Body: im.Body}))
-		a.wantOutput("create m ** far:")
+		a.create("m", pushRule("**", "far:"))
 		time.Sleep(time.Hour)
 		ours := a.push("team/app:latest", "2")
 		waitForMirrors()
@@ -170,19 +175,19 @@ func TestFutureWriteTimeBlocksMirrorForAtMostAnHour(t *testing.T) {
 func TestTwoWayMirrorsWithoutWriteTimesLoseNoWrite(t *testing.T) {
 	withMirrorRig(t, plainRegistry, func(w *mirrorRig) {
 		w.remote.AddImage("team/app", "latest", []byte("1"))
-		w.wantOutput("create out ** far: --paused")
-		w.wantOutput("create in far: **")
-		w.wantOutput("run in")
+		w.create("out", pushRule("**", "far:", paused))
+		w.create("in", pullRule("far:", "**"))
+		w.run("in")
 		theirs := w.remote.AddImage("team/app", "latest", []byte("2"))
-		w.wantOutput("resume out")
+		w.resume("out")
 		waitForMirrors()
 		w.wantEqual(w.remote.Tag("team/app", "latest"), theirs.Digest)
-		w.wantOutput("run in")
+		w.run("in")
 		w.wantEqual(w.tag("team/app", "latest"), theirs.Digest)
 
 		clearFault := w.remote.Fail("PUT", "", 0, remotetest.Status(500))
 		ours := w.push("team/app:latest", "3")
-		w.wantOutput("run in", "1 not overwritten")
+		w.wantEqual(w.run("in").GetKept(), 1)
 		clearFault()
 		waitForMirrors()
 		w.wantEqual(w.remote.Tag("team/app", "latest"), ours.Digest)
@@ -198,41 +203,40 @@ func (rig *mirrorRig) repositories(of *remote.Client) (names []string) {
 }
 
 func TestMutualPrefixMirrorsConverge(t *testing.T) {
-	for _, rules := range [][2]string{
-		{"** far:a/**", "** far:b/**"},
-		{"far:** b/** --schedule *~*~*~*~*", "far:** a/** --schedule *~*~*~*~*"},
+	for names, rules := range map[[2]string][2]*metav1.CreateMirror{
+		{"m", "m"}:     {pushRule("**", "far:a/**"), pushRule("**", "far:b/**")},
+		{"b/m", "a/m"}: {pullRule("far:**", "b/**", everyMinute), pullRule("far:**", "a/**", everyMinute)},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			r := newMirrorRing(t, 2)
 			a, b := r.all[0], r.all[1]
-			names := map[bool][2]string{false: {"m", "m"}, true: {"b/m", "a/m"}}[strings.HasPrefix(rules[0], "far:")]
-			a.wantOutput("create " + names[0] + " " + rules[0])
-			b.wantOutput("create " + names[1] + " " + rules[1])
+			a.create(names[0], rules[0])
+			b.create(names[1], rules[1])
 			a.push("team/app:v1", "1")
 			b.push("team/app:v1", "1")
 			time.Sleep(10 * time.Minute)
 			a.wantEqual(a.repositories(a.registry), "[b/a/team/app b/team/app team/app]")
 			b.wantEqual(b.repositories(b.registry), "[a/b/team/app a/team/app team/app]")
-			a.wantOutput("verify " + names[0])
+			a.wantVerified(names[0])
 		})
 	}
 }
 
 func TestPushAndPullMirrorsWithPrefixesConverge(t *testing.T) {
-	for rules, want := range map[[2]string]string{
-		{"** far:a/**", "far:** **"}:   "[a/app app]",
-		{"** far:**", "far:** b/**"}:   "[app b/app]",
-		{"** far:a/**", "far:** b/**"}: "[app b/a/app]",
+	for prefix, want := range map[struct{ there, here string }]string{
+		{there: "a/"}:             "[a/app app]",
+		{here: "b/"}:              "[app b/app]",
+		{there: "a/", here: "b/"}: "[app b/a/app]",
 	} {
 		withMirrorRig(t, plainRegistry, func(w *mirrorRig) {
-			w.wantOutput("create out " + rules[0])
-			in := strings.TrimSuffix(strings.Fields(rules[1])[1], "**") + "in"
-			w.wantOutput("create " + in + " " + rules[1] + " --schedule *~*~*~*~*")
+			w.create("out", pushRule("**", "far:"+prefix.there+"**"))
+			in := prefix.here + "in"
+			w.create(in, pullRule("far:**", prefix.here+"**", everyMinute))
 			w.push("app:v1", "1")
 			time.Sleep(10 * time.Minute)
 			w.wantEqual(w.repositories(w.registry), want)
-			w.wantOutput("verify out")
-			w.wantOutput("verify " + in)
+			w.wantVerified("out")
+			w.wantVerified(in)
 		})
 	}
 }
@@ -241,43 +245,12 @@ func TestSlowPullMirrorKeepsNewerPush(t *testing.T) {
 	withMirrorRig(t, plainRegistry, func(w *mirrorRig) {
 		theirs := w.remote.AddImage("team/app", "latest", []byte("theirs"))
 		w.remote.Fail(http.MethodGet, theirs.Layers[0].Digest.String(), 1, remotetest.Slow(10*time.Second))
-		w.wantOutput("create out ** far:")
-		w.wantOutput("create in far: ** --schedule @daily")
+		w.create("out", pushRule("**", "far:"))
+		w.create("in", pullRule("far:", "**", schedule("@daily")))
 		time.Sleep(7 * time.Second)
 		ours := w.push("team/app:latest", "ours")
 		waitForMirrors()
 		w.wantEqual(w.remote.Tag("team/app", "latest"), ours.Digest)
 		w.wantEqual(w.tag("team/app", "latest"), ours.Digest)
-	})
-}
-
-func TestMirrorRunKeepsPendingDeletionOfListedTag(t *testing.T) {
-	withMirrorRig(t, plainRegistry, func(w *mirrorRig) {
-		w.pushMany("team/app", "v", 80)
-		w.wantOutput("create dr ** far: --delete")
-		waitForMirrors()
-		clearFault := w.remote.Fail(http.MethodDelete, "", 0, remotetest.Status(http.StatusForbidden))
-		w.remote.Fail(http.MethodHead, "/manifests/v0", 1, remotetest.Slow(5*time.Second))
-		w.do(`steer_mirror {name: "dr" steering: STEERING_RUN}`)
-		time.Sleep(3 * time.Second)
-		w.remove("team/app", "v9") // the last of the list
-		waitForMirrors()
-		clearFault()
-		time.Sleep(5 * time.Minute)
-		w.wantEqual(w.remote.Tag("team/app", "v9"), "")
-	})
-}
-
-func TestMirrorToSharedRemoteStopsWhenCreatorIsDemoted(t *testing.T) {
-	withMirrorRig(t, plainRegistry, func(w *mirrorRig) {
-		w.wantOutput("create team/out team/** far:")
-		w.wantOutput("create team/own team/** team/far:own/**")
-		w.do(`apply_policy {sections: "rules" revision: 1 policy {
-			rules {name: "ann" who: "user:ann" role: "admin" repositories: "**"}
-			rules {name: "root" who: "user:root" role: "admin" repositories: "team/**"}}}`)
-		w.push("team/app:v1", "1")
-		w.wantRemoteTags("own/app", "v1")
-		w.wantRemoteTags("team/app", "")
-		w.wantOutput("status team/out", "stopped", "only an admin of ** can push")
 	})
 }

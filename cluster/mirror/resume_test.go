@@ -1,27 +1,21 @@
-package cli
+package mirror_test
 
 import (
 	"net/http"
 	"testing"
 	"time"
 
-	"github.com/pontoon-registry/pontoon/api/oci"
 	"github.com/pontoon-registry/pontoon/blobs/blobstest"
-	"github.com/pontoon-registry/pontoon/blobs/mem"
 	"github.com/pontoon-registry/pontoon/blobs/remotetest"
 )
 
 // startLargePull starts a pull mirror whose progress is saved every 10,000 bytes. The first download of its layer has the fault.
 func (rig *mirrorRig) startLargePull(fault remotetest.Fault) remotetest.Image {
-	var err error
-	rig.store = mem.New(10_000)
-	rig.v2, err = oci.New(oci.Config{Ledger: rig, Store: rig.store, StoreName: "main", Access: trustedUser(func() string { return "root" }), SaveBytes: 10_000})
-	rig.must(err)
-	rig.registry = rig.clientOf(rig.v2)
+	rig.openRegistry(10_000)
 	im := rig.remote.AddImage("app", "v1", blobstest.Bytes(110_000))
 	rig.remote.Fail("GET", im.Layers[0].Digest.String(), 1, fault)
-	rig.wantOutput("create team/in far:app team/app")
-	rig.wantOutput("run team/in --detach")
+	rig.create("team/in", pullRule("far:app", "team/app"))
+	rig.startRun("team/in")
 	time.Sleep(5 * time.Second)
 	return im
 }

@@ -1,0 +1,100 @@
+package mirror_test
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"testing"
+	"time"
+
+	"github.com/opencontainers/go-digest"
+	v1 "github.com/opencontainers/image-spec/specs-go/v1"
+
+	"github.com/pontoon-registry/pontoon/blobs/remote"
+	"github.com/pontoon-registry/pontoon/blobs/remotetest"
+)
+
+func TestMirrorToTargetThatDeniesHEAD(t *testing.T) {
+	for tags, options := range map[string][]ruleOption{"v1": nil, "": {overwriteNever}} {
+		withMirrorRig(t, plainRegistry, func(w *mirrorRig) {
+			w.remote.Fail(http.MethodHead, "", 0, remotetest.Status(http.StatusForbidden))
+			w.remote.Fail(http.MethodGet, "/manifests/", 0, remotetest.Status(http.StatusForbidden))
+			w.push("team/app:v1", "1")
+			w.create("dr", pushRule("**", "far:", options...))
+			w.wantRemoteTags("team/app", tags)
+		})
+	}
+}
+
+func TestMirrorPullsSignatureServedOnlyByTag(t *testing.T) {
+	withMirrorRig(t, plainRegistry, func(w *mirrorRig) {
+		im := w.remote.AddImage("team/app", "v1", []byte("1"))
+		signature := w.remote.AddImage("team/app", signatureTag(im), []byte("signature"))
+		w.remote.Fail("", "/manifests/"+signature.Digest.String(), 0, remotetest.Status(http.StatusNotFound))
+		w.create("in", pullRule("far:", "**"))
+		w.run("in")
+		w.wantEqual(w.tag("team/app", signatureTag(im)), signature.Digest)
+	})
+}
+
+func TestMirrorVerifyIgnoresAbsentForeignLayer(t *testing.T) {
+	withMirrorRig(t, plainRegistry, func(w *mirrorRig) {
+		w.remote.AddManifest("team/app", "v1", v1.MediaTypeImageManifest, fmt.Appendf(nil,
+			`{"schemaVersion":2,"config":{"mediaType":"a/b","digest":%q,"size":2},"layers":[{"mediaType":%q,"digest":%q,"size":1,"urls":["https://example.com/l"]}]}`,
+			w.remote.AddBlob("team/app", []byte("{}")).Digest, "application/vnd.docker.image.rootfs.foreign.diff.tar.gzip", digest.FromString("w")))
+		w.create("in", pullRule("far:", "**"))
+		w.wantEqual(w.run("in").GetCopied(), 1)
+		w.wantEqual(w.wantVerified("in").GetSame(), 1)
+	})
+}
+
+func TestOversizedLayerDoesNotBlockMirror(t *testing.T) {
+	withMirrorRig(t, plainRegistry, func(w *mirrorRig) {
+		w.remote.Fail(http.MethodPut, "/team/large/blobs/", 0, remotetest.Status(http.StatusRequestEntityTooLarge))
+		w.push("team/large:v1", "large")
+		w.create("dr", pushRule("**", "far:"))
+		time.Sleep(10 * time.Second)
+		w.push("team/app:v1", "1")
+		w.wantRemoteTags("team/app", "v1")
+		w.wantEqual(w.status("dr").GetFailed(), 1)
+	})
+}
+
+func withHarborTarget(t *testing.T, immutableTags bool, test func(*mirrorRig)) {
+	withMirrorRig(t, remotetest.Options{Profile: remotetest.Harbor, User: "ada", Password: "secret", ImmutableTags: immutableTags}, func(w *mirrorRig) {
+		w.stop()
+		login := func(context.Context) (remote.Login, error) { return remote.Login{User: "ada", Password: "secret"}, nil }
+		var err error
+		w.client, err = remote.New(remote.Config{URL: remotetest.URL, Transport: remotetest.Transport(w.remote), Login: login})
+		w.must(err)
+		w.restartLeader()
+		test(w)
+	})
+}
+
+func TestMirrorReplacesAndSignsImagesThatHarborHides(t *testing.T) {
+	withHarborTarget(t, false, func(w *mirrorRig) {
+		w.create("dr", pushRule("**", "far:"))
+		w.create("never", pushRule("**", "far:never/**", overwriteNever))
+		barred := w.push("team/app:latest", "barred")
+		waitForMirrors()
+		w.remote.Block(barred.Digest)
+		w.wantDifferent("dr", "latest unknown")
+		signature := w.push("team/app:"+signatureTag(barred), "signature")
+		w.wantPromptCopy("team/app:latest")
+		w.wantEqual(w.remote.Tag("team/app", signatureTag(barred)), signature.Digest)
+		w.wantEqual(w.remote.Tag("never/team/app", "latest"), barred.Digest)
+		w.wantEqual(w.advice(), "")
+	})
+}
+
+func TestMirrorReportsImmutableTagOfHarbor(t *testing.T) {
+	withHarborTarget(t, true, func(w *mirrorRig) {
+		w.remote.AddImage("team/app", "v1", []byte("theirs"))
+		w.push("team/app:v1", "ours")
+		w.create("dr", pushRule("**", "far:"))
+		waitForMirrors()
+		w.wantSetbacks("dr", "configured as immutable")
+		w.wantEqual(w.remote.Count(http.MethodPut, "/manifests/v1"), 1)
+	})
+}
