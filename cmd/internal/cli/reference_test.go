@@ -84,7 +84,7 @@ func readYAML(t testing.TB, path string, into any) {
 	}
 }
 
-func referenceSettings(*testing.T) any {
+func referenceSettings(t *testing.T) any {
 	type section struct {
 		Name string
 		Keys []config.KeyDoc
@@ -102,7 +102,7 @@ func referenceSettings(*testing.T) any {
 		}
 		sections[i].Keys = append(sections[i].Keys, key)
 	}
-	return map[string]any{"Sections": sections, "All": all}
+	return map[string]any{"Common": commonSettings(t, all), "Sections": sections, "All": all}
 }
 
 func referenceCommands(*testing.T) any {
