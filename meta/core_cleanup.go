@@ -73,7 +73,7 @@ func (t *txn) runCleanupTask(c cleanupTask) (work int) {
 		t.trash().release(t.formerValue(c.key), metav1.Release_RELEASE_WINDOW)
 	case rangeHeld:
 		if !t.hasPrefix(l.key(rangeClaim, Digest(rest))) {
-			t.keepRevokedSignatures(l.Repository, Digest(rest), t.held(l, Digest(rest)).GetVouched())
+			t.keepSignatures(l.Repository, Digest(rest), t.held(l, Digest(rest)).GetVouched())
 			return t.trash().unhold(l, Digest(rest))
 		}
 	case rangeManifest:

@@ -352,7 +352,7 @@ func (t *txn) dropManifest(repository string, d Digest, row *metav1.Manifest, gr
 	t.keepAdmitted(repository, d)
 	t.del(inRepository(nil, rangeManifest, repository, d))
 	t.del(inRepository(nil, rangePulls, repository, d))
-	t.keepRevokedSignatures(repository, d, formerSignatures(t.verdict(repository, d), nil))
+	t.keepSignatures(repository, d, formerSignatures(t.verdict(repository, d), nil))
 	t.deleteVerdict(repository, d)
 	t.deleteUpstreamListing(repository, d)
 	reports{&t.change}.deleteAttachments(repository, d)

@@ -3,7 +3,6 @@ package meta
 import (
 	"cmp"
 	"slices"
-	"sync"
 
 	"google.golang.org/protobuf/proto"
 
@@ -18,6 +17,7 @@ const (
 	rangeFormerNames  byte = 0xc5 // name repository -> FormerNames
 	rangeInheritedTag byte = 0xc6 // name repository, name tag, name old repository -> InheritedTag
 	rangeRenamedLife  byte = 0xc7 // name Life that the last rename of a repository began -> FormerLife with only created
+	rangeVacatedName  byte = 0xcf // name repository -> Rename with only decided, and to unless the repository was deleted
 )
 
 // renameFeature declares the commands, key ranges and events of renames and aliases.
@@ -34,6 +34,7 @@ var renameFeature = feature{
 		{rangeFormerNames, "former names", restoreKeep},
 		{rangeInheritedTag, "inherited tag", restoreKeep},
 		{rangeRenamedLife, "renamed life", restoreKeep},
+		{rangeVacatedName, "vacated name", restoreKeep},
 	},
 	actions: actionNames{
 		metav1.Action_ACTION_START_RENAME:  "rename.start",
@@ -95,13 +96,10 @@ type renamer struct {
 	tx       *txn
 	row      *metav1.Rename
 	from, to string
-	// lastDeletion returns the wall time at which the last repository with the new name was deleted, or 0.
-	lastDeletion func() int64
 }
 
 func (t *txn) renamer(row *metav1.Rename) renamer {
-	lastDeletion := sync.OnceValue(func() int64 { return t.lastDeletionOf(row.GetTo()) })
-	return renamer{t, row, row.GetFrom(), row.GetTo(), lastDeletion}
+	return renamer{t, row, row.GetFrom(), row.GetTo()}
 }
 
 func (r renamer) save() { r.tx.put(nameKey(nil, rangeRename, r.from), r.row) }
@@ -186,6 +184,7 @@ func (r renamer) switchNames() error {
 	t.count(r.to, counterDelta{source.GetBytes(), source.GetManifests(), source.GetTags()})
 	t.addActivity(r.to, source.GetLastPush(), source.GetPulls())
 	r.moveAliases()
+	t.vacateName(r.from, r.to)
 	r.decide(metav1.RenameState_RENAME_STATE_CLEANING)
 	t.event(&metav1.Event{Action: metav1.Action_ACTION_RENAME_REPOSITORY, Repository: r.to, Subject: r.from})
 	return r.moveRevocations()

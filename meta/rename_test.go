@@ -25,9 +25,9 @@ var (
 	// keptRanges keep their rows under the old name.
 	keptRanges = []byte{
 		rangeRename, rangeAlias, rangeFormerNames, rangeTombstone, rangeInheritedTag, rangeRenamedLife, // describe the name itself
-		rangeLife,                                                  // earlier repositories of that name
+		rangeLife, rangeVacatedName, // earlier repositories of that name
 		rangeDue, rangeUpload, rangeMirrorUpload, rangeScanRequest, // expire
-		rangeSeen, rangeMirrorFailure, rangeTicket, rangeRevokedVerdict, // describe other systems
+		rangeSeen, rangeMirrorFailure, rangeTicket, rangeDeletedVerdict, // describe other systems
 		rangeSighting, rangeUpstreamTag, rangeDescribed, rangeUpstreamListing, // only in caches, which cannot be renamed
 	}
 	// unaffectedRanges have no repository in their keys.

@@ -36,7 +36,7 @@ var verdictFeature = feature{
 		{rangeProjectPolicy, "project policy", restoreNewest},
 		{rangeProjectRules, "project policy rules", restoreNewest},
 		{rangeProjectSigners, "project signers", restoreNewest},
-		{rangeRevokedVerdict, "revoked verdict", restoreNewest},
+		{rangeDeletedVerdict, "deleted verdict", restoreNewest},
 		{rangeTargetVerdict, "target verdict", restoreKeep},
 	},
 	actions: actionNames{

@@ -8,25 +8,26 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// Another cluster's cache keeps serving an image that this cluster has deleted, unless a revocation applies to the image. The trash
-// has the signatures of a deleted image. If one of them is revoked, rangeRevokedVerdict keeps them afterwards.
-const rangeRevokedVerdict byte = 0x8a // name repository, digest -> Verdict with only former
+// Another cluster's cache keeps serving an image that this cluster has deleted, unless a revocation applies to the image. A key can be
+// revoked at any later time, so the signatures of a deleted image are kept for ever.
+const rangeDeletedVerdict byte = 0x8a // name repository, digest -> Verdict with only former
 
 func (r *rows) hasRevokedSignature(repository string, signatures []*metav1.Judgement) bool {
 	return slices.ContainsFunc(signatures, func(j *metav1.Judgement) bool { return r.revokedSignature(repository, j) != nil })
 }
 
-// keepRevokedSignatures records the signatures of a manifest that leaves its repository or the trash, if one of them is revoked.
-func (t *change) keepRevokedSignatures(repository string, d Digest, signatures []*metav1.Judgement) {
+// keepSignatures records the signatures of a manifest that leaves its repository or the trash. It keeps only the fields that
+// RevokedAndDeleted reads.
+func (t *change) keepSignatures(repository string, d Digest, signatures []*metav1.Judgement) {
 	if t.system.GetVersion() < version12 || len(signatures) == 0 {
 		return
 	}
-	key := inRepository(nil, rangeRevokedVerdict, repository, d)
-	if t.hasRevokedSignature(repository, signatures) {
-		t.put(key, &metav1.Verdict{Former: signatures})
-	} else {
-		t.delIfExists(key)
+	row := &metav1.Verdict{}
+	for _, j := range signatures {
+		kept := &metav1.Judgement{Signature: j.GetSignature(), Signer: j.GetSigner(), Result: j.GetResult(), Keys: j.GetKeys()}
+		row.Former = append(row.Former, kept)
 	}
+	t.put(inRepository(nil, rangeDeletedVerdict, repository, d), row)
 }
 
 // signaturesOfDeleted returns the known signatures of a manifest that a repository no longer has.
@@ -36,7 +37,7 @@ func (r *rows) signaturesOfDeleted(repository string, d Digest) []*metav1.Judgem
 		all = append(all, r.held(Life{repository, former.GetCreated().GetIndex()}, d).GetVouched()...)
 	}
 	for _, name := range append(r.formerNames(repository).GetAliases(), repository) {
-		all = append(all, lookup[metav1.Verdict](r, inRepository(nil, rangeRevokedVerdict, name, d)).GetFormer()...)
+		all = append(all, lookup[metav1.Verdict](r, inRepository(nil, rangeDeletedVerdict, name, d)).GetFormer()...)
 	}
 	return all
 }
