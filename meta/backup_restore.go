@@ -268,6 +268,9 @@ func (r *restorer) copyNewestRanges() {
 	if m.system.GetVersion() >= version12 && newest.hasNamedUsers() {
 		r.version = version12 // a lower version would not reserve their names
 	}
+	if newest.hasPrefix(prefixKey(nil, rangeRevokedLogin)) || newest.hasPrefix(prefixKey(nil, rangeRevokedRemote)) {
+		r.version = version12 // a lower version would use the revoked secrets of remotes
+	}
 	r.rewriteTombstones(newest, m.rules)
 	r.returnRevocations(newest)
 	r.updateCreators(newest)

@@ -10,9 +10,10 @@ import (
 )
 
 const (
-	rangeRemote       byte = 0x64 // name remote -> Remote
-	rangeRemoteUser   byte = 0x65 // name remote, name user -> nothing: a proxy or a mirror that uses the remote
-	rangeRevokedLogin byte = 0x66 // name scope, name issuer, u64 period of the name -> Stamp of a revocation, with the issuer as actor
+	rangeRemote        byte = 0x64 // name remote -> Remote
+	rangeRemoteUser    byte = 0x65 // name remote, name user -> nothing: a proxy or a mirror that uses the remote
+	rangeRevokedLogin  byte = 0x66 // name scope, name issuer, u64 period of the name -> Stamp of a revocation, with the issuer as actor
+	rangeRevokedRemote byte = 0x67 // name remote, u64 revision -> Remote at the revocation of one of its secrets
 )
 
 // remoteFeature declares the commands, key ranges and events of remote registries.
@@ -26,6 +27,7 @@ var remoteFeature = feature{
 		{rangeRemote, "remote", restoreKeep},
 		{rangeRemoteUser, "remote user", restoreKeep},
 		{rangeRevokedLogin, "revoked login", restoreDrop}, // a restore applies the rows of the newest state
+		{rangeRevokedRemote, "revoked remote", restoreNewest},
 	},
 	actions: actionNames{
 		metav1.Action_ACTION_ADD_REMOTE:    "remote.add",
@@ -203,8 +205,8 @@ func (t remotes) put(c *metav1.PutRemote) (*metav1.Result, error) {
 		return nil, err
 	}
 	t.recordIssuers(old, row)
-	t.recordRevokedIssuers(old, row)
 	row.Changed = t.tx.stamp()
+	t.recordRevocation(old, row)
 	t.tx.put(nameKey(nil, rangeRemote, name), row)
 	t.tx.event(&metav1.Event{Action: action, Repository: RemoteOwners(name), Subject: t.eventSubject(row)})
 	return nil, nil
@@ -233,13 +235,17 @@ func (t remotes) drop(name string) {
 }
 
 func (t remotes) reseal(c *metav1.ResealRemote) (*metav1.Result, error) {
-	if row := t.tx.remote(c.GetName()); row != nil && row.GetChanged().GetIndex() == c.GetRevision() {
+	for _, rowKey := range [][]byte{nameKey(nil, rangeRemote, c.GetName()), revokedRemoteKey(c.GetName(), c.GetRevision())} {
+		row := &metav1.Remote{}
+		if !t.tx.read(rowKey, row) || row.GetChanged().GetIndex() != c.GetRevision() {
+			continue
+		}
 		row.Sealed = c.GetSealed()
 		key := c.GetSealedClientKey()
 		if len(key) > 0 && row.GetClientCertificate() != nil && t.tx.system.GetVersion() >= version10 {
 			row.ClientCertificate.SealedKey = key
 		}
-		t.tx.put(nameKey(nil, rangeRemote, row.GetName()), row)
+		t.tx.put(rowKey, row)
 	}
 	return nil, nil
 }

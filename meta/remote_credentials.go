@@ -104,6 +104,10 @@ func (s remoteSecret) validIssuers() []*metav1.Stamp {
 	return s.issuers
 }
 
+func (s remoteSecret) hasIssuer(issuer *metav1.Stamp) bool {
+	return slices.ContainsFunc(s.issuers, func(other *metav1.Stamp) bool { return proto.Equal(other, issuer) })
+}
+
 // isInferredIssuer reports whether an issuer is only known to have edited the remote. Such a stamp has no time.
 func isInferredIssuer(issuer *metav1.Stamp) bool { return issuer.GetWallTime() == 0 }
 

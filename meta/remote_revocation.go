@@ -13,7 +13,7 @@ import (
 
 // A remote whose password or client key is revoked cannot be used until it gets a different secret. If it connected anonymously
 // instead, mirrors and proxies could take private images for deleted. The encrypted value is kept, so that it is recognized when
-// an apply supplies it again.
+// an apply supplies it again, even after the remote was changed or deleted.
 
 // revokedMarker is the actor of an additional issuer that marks a secret as revoked. Like all issuers, it lasts as long as the value.
 const revokedMarker = "system:revoked"
@@ -67,30 +67,54 @@ func (t *change) recordRevokedLogins(scope, subject string) {
 	}
 }
 
-// recordRevokedIssuers records the issuers of the secrets that row revokes.
-func (t remotes) recordRevokedIssuers(old, row *metav1.Remote) {
+// recordRevocation records the secrets of old that row revokes, and their issuers.
+func (t remotes) recordRevocation(old, row *metav1.Remote) {
 	for _, field := range []remoteSecretField{remotePassword, remoteClientKey} {
-		if !hasRevokedMarker(field(row).issuers) {
+		issuers := field(old).validIssuers()
+		if !hasRevokedMarker(field(row).issuers) || !slices.ContainsFunc(issuers, field(row).hasIssuer) {
 			continue
 		}
-		for _, issuer := range field(old).validIssuers() {
+		for _, issuer := range issuers {
 			t.tx.recordRevokedLogins(row.GetName(), t.tx.access().ActorNow(issuer))
 		}
+		t.tx.put(revokedRemoteKey(row.GetName(), row.GetChanged().GetIndex()), row)
 	}
 }
 
-// loginsRevokedAfter returns the present names of the subjects whose secrets in remotes were revoked after a log index, by scope.
-func (r *rows) loginsRevokedAfter(index uint64) map[string][]string {
-	subjects, prefix := map[string][]string{}, prefixKey(nil, rangeRevokedLogin)
+func revokedRemoteKey(name string, revision uint64) []byte {
+	return binary.BigEndian.AppendUint64(nameKey(nil, rangeRevokedRemote, name), revision)
+}
+
+// RevokedRemotes returns the revisions of a remote in which a secret was revoked. If name is empty, it returns those of all remotes.
+func (v *View) RevokedRemotes(name string) ([]*metav1.Remote, error) {
+	prefix := prefixKey(nil, rangeRevokedRemote)
+	if name != "" {
+		prefix = addName(prefix, name)
+	}
+	return allRows[metav1.Remote](&v.rows, prefix), v.err
+}
+
+// loginsRevokedAfter returns the revocations of secrets in remotes after a log index, by scope. Their actors are the revoked subjects.
+func (r *rows) loginsRevokedAfter(index uint64) map[string][]*metav1.Stamp {
+	revocations, prefix := map[string][]*metav1.Stamp{}, prefixKey(nil, rangeRevokedLogin)
 	r.scan(prefix, nil, func(k, value []byte) bool {
 		scope, _ := cutName(k[len(prefix):])
 		stamp := &metav1.Stamp{}
 		if r.decode(k, value, stamp) && stamp.GetIndex() > index {
-			subjects[scope] = append(subjects[scope], Access{r: r}.ActorNow(stamp))
+			revocations[scope] = append(revocations[scope], stamp)
 		}
 		return true
 	})
-	return subjects
+	return revocations
+}
+
+// isRevokedBy reports whether a revocation applies to an issuer. A user who is already deleted is revoked by the last name.
+func (a Access) isRevokedBy(issuer, revocation *metav1.Stamp) bool {
+	last, deleted := a.r.followUser(issuer.GetActor(), issuer.GetIndex())
+	if deleted && last == revocation.GetActor() {
+		return true
+	}
+	return a.ActorNow(issuer) == a.ActorNow(revocation)
 }
 
 // revokeRemoteLogins revokes the restored passwords and client keys whose issuers were revoked after the restored point. A secret
@@ -100,19 +124,19 @@ func (r *restorer) revokeRemoteLogins(newest *rows) {
 	revokedLater := func(field remoteSecretField, issuer *metav1.Stamp) bool {
 		name := row.GetName()
 		later := field(newest.remote(name))
-		sameChange := func(s *metav1.Stamp) bool { return proto.Equal(s, issuer) }
-		if bytes.Equal(later.sealed, field(row).sealed) || slices.ContainsFunc(later.issuers, sameChange) {
+		if bytes.Equal(later.sealed, field(row).sealed) || later.hasIssuer(issuer) {
 			return hasRevokedMarker(later.issuers)
 		}
 		if isInferredIssuer(issuer) && len(revoked[name]) > 0 {
 			return true
 		}
-		subjects := slices.Concat(revoked[name], revoked[RemoteOwners(name)], revoked[policy.Everything])
-		return slices.Contains(subjects, Access{r: newest}.ActorNow(issuer))
+		revocations := slices.Concat(revoked[name], revoked[RemoteOwners(name)], revoked[policy.Everything])
+		return slices.ContainsFunc(revocations, func(s *metav1.Stamp) bool { return Access{r: newest}.isRevokedBy(issuer, s) })
 	}
 	r.each(rangeRemote, row, func(key []byte) {
 		if next := revokeRemoteSecrets(row, revokedLater); next != nil {
 			r.put(key, next)
+			r.put(revokedRemoteKey(next.GetName(), next.GetChanged().GetIndex()), next)
 		}
 	})
 }

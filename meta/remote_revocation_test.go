@@ -35,3 +35,25 @@ func TestRestoreRevokesARemoteLoginFromBeforeVersion12(t *testing.T) {
 		t.Errorf("got %v, %v, want a revoked password", row, err)
 	}
 }
+
+func TestRestoreRevokesTheRemoteLoginOfAUserWhoseNameWasReused(t *testing.T) {
+	s := newStoryRunner(t)
+	s.accept("init version=12\nterm n=1\n%s", ldapLogin("ann", "1")+`
+		create_project {project: "a"}
+		set_project_member {project: "a" subject: "user:ann" role: "admin"}`)
+	s.as("ann", `put_remote {remote {name: "a/r" url: "https://b.test" user: "u" sealed: "x"}}`)
+	backup := s.backup()
+	s.accept(`remove_remote {name: "a/r"}
+		forget_account {subject: "user:ann"}
+		remove_roles {subject: "user:ann"}
+		hand_over {revoked_subject: "user:ann" revoked_repositories: "**"}
+		%s`, ldapLogin("ann", "2"))
+	restored := s.restoredFrom(backup, s.backup()).view()
+	row, err := restored.Remote("a/r")
+	if err != nil || !RemotePasswordRevoked(row) {
+		t.Errorf("got %v, %v, want a revoked password", row, err)
+	}
+	if kept, err := restored.RevokedRemotes("a/r"); len(kept) != 1 {
+		t.Errorf("got %v, %v, want a record of the revoked password", kept, err)
+	}
+}

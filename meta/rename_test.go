@@ -42,7 +42,7 @@ var (
 		rangeProjectRetentionState, rangeProjectRules, rangeProjectRun, rangeProjectSecret, rangeProjectSigners, rangeProjectStart,
 		rangeProxy, rangePullProfile, rangeQuota, rangeRemote, rangeRemoteUser, rangeReplica, rangeReplicaCopy, rangeReplicaDeletion,
 		rangeRegionCopy, rangeRegionStores, rangeSeal,
-		rangeRevokedLogin,
+		rangeRevokedLogin, rangeRevokedRemote,
 		rangeRevokedCreator, // has patterns, which apply to a state from before any later rename
 		rangeReport, rangeRestoring, rangeRetention, rangeRetentionState, rangeRetiredSecret, rangeRevocation, rangeRun,
 		rangeScanners, rangeScrub, rangeScrubFinding, rangeSearchBackfill, rangeSearchTerms, rangeSecret, rangeServed, rangeSession,

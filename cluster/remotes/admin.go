@@ -51,7 +51,36 @@ func (r *Remotes) Prepare(ctx context.Context, current *metav1.Remote, s *adminv
 	if err != nil {
 		return nil, meta.Refuse(metav1.Kind_KIND_INVALID, metav1.Noun_NOUN_REMOTE, "remote %s: %w", current.GetName(), err)
 	}
+	if err := r.keepRevoked(ctx, row, current); err != nil {
+		return nil, err
+	}
 	return row, nil
+}
+
+// keepRevoked marks each new secret of row as revoked if it was revoked in an earlier revision of the remote.
+func (r *Remotes) keepRevoked(ctx context.Context, row, current *metav1.Remote) error {
+	if r.cfg.Ledger == nil { // Prepare and Check also work without stored remotes
+		return nil
+	}
+	var revisions []*metav1.Remote
+	// The caller has read current from this node, and a later revocation makes the change conflict.
+	err := r.view(ctx, meta.Read{Local: true}, func(v *meta.View) (err error) {
+		revisions, err = v.RevokedRemotes(row.GetName())
+		return err
+	})
+	for _, earlier := range revisions {
+		returns := func(field string) bool {
+			value, err := r.secret(earlier, field)
+			return err == nil && r.HasSecret(row, field, value) && !r.HasSecret(current, field, value)
+		}
+		if meta.RemotePasswordRevoked(earlier) && returns("password") {
+			row.PasswordIssuers = earlier.GetPasswordIssuers()
+		}
+		if meta.RemoteKeyRevoked(earlier) && returns("client_key") {
+			row.ClientCertificate.KeyIssuers = earlier.GetClientCertificate().GetKeyIssuers()
+		}
+	}
+	return err
 }
 
 func (r *Remotes) setPassword(row, current *metav1.Remote, s *adminv1.RemoteSettings) (err error) {

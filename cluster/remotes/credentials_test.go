@@ -311,11 +311,29 @@ func TestRemoteWithARevokedSecretDoesNotConnect(t *testing.T) {
 			put := &metav1.PutRemote{Remote: row, Revision: row.GetChanged().GetIndex()}
 			_, err := w.Propose(w.t.Context(), &metav1.Command{Kind: &metav1.Command_PutRemote{PutRemote: put}})
 			w.must(err)
-			w.must(w.set("hub", settings)) // as the next apply does
-			_, err = w.nodes[1].Client(w.t.Context(), "hub")
-			if !errors.Is(err, remote.ErrDenied) || !strings.Contains(err.Error(), "was revoked") {
-				t.Errorf("%.20s: got %v", settings, err)
+			wantRevoked := func(when string) {
+				w.must(w.set("hub", settings)) // as the next apply does
+				_, err := w.nodes[1].Client(w.t.Context(), "hub")
+				if !errors.Is(err, remote.ErrDenied) || !strings.Contains(err.Error(), "was revoked") {
+					t.Errorf("%.20s, %s: got %v", settings, when, err)
+				}
 			}
+			wantRevoked("after the revocation")
+			w.must(w.set("hub", replacement))
+			wantRevoked("after a replacement")
+
+			url := fmt.Sprintf("url: %q", w.row("hub").GetUrl())
+			remove := &metav1.Command_RemoveRemote{RemoveRemote: &metav1.RemoveRemote{Name: "hub"}}
+			_, err = w.Propose(w.t.Context(), &metav1.Command{Kind: remove})
+			w.must(err)
+			next := trust.GenerateSecret()
+			w.keys.Reload([]string{next, w.secret})
+			w.must(w.nodes[0].reseal(w.t.Context()))
+			w.keys.Reload([]string{next})
+			w.secret = next
+			w.must(w.set("hub", url))
+			wantRevoked("after a deletion and a rotation")
+
 			w.must(w.set("hub", replacement))
 			_, err = w.nodes[1].Client(w.t.Context(), "hub")
 			w.must(err)

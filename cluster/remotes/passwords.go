@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/pontoon-registry/pontoon/cluster/internal/job"
@@ -59,7 +60,13 @@ func (r *Remotes) Lead(ctx context.Context) error {
 
 func (r *Remotes) reseal(ctx context.Context) error {
 	var rows []*metav1.Remote
-	if err := r.view(ctx, meta.Read{Local: true}, func(v *meta.View) (err error) { rows, err = v.Remotes(); return err }); err != nil {
+	err := r.view(ctx, meta.Read{Local: true}, func(v *meta.View) error {
+		revoked, revokedErr := v.RevokedRemotes("")
+		current, err := v.Remotes()
+		rows = slices.Concat(revoked, current)
+		return cmp.Or(revokedErr, err)
+	})
+	if err != nil {
 		return err
 	}
 	for _, row := range rows {

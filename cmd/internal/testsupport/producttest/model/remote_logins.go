@@ -86,7 +86,7 @@ func createRemote(s *Site, p *Prediction, op Op) {
 		p.Refuse(Absent, Refused)
 	}
 	p.Commit = func(Result) {
-		s.Remotes[op.Name] = &SpareRemote{User: op.Subject, Issuers: []string{s.subject(op.User)}}
+		s.Remotes[op.Name] = &SpareRemote{User: op.Subject, Issuers: []string{s.subject(op.User)}, Revoked: slices.Contains(s.lostLogin, op.Name)}
 		s.noteStoredLogin(op)
 	}
 }
@@ -145,6 +145,7 @@ func (s *Site) revokeRemoteLogins(op Op) {
 			continue
 		}
 		r.Revoked = true
+		s.lostLogin = append(s.lostLogin, name)
 		if earlier := s.remotesInBackup()[name]; earlier != nil {
 			earlier.RevokedLater = append(earlier.RevokedLater, r.Issuers...)
 		}
@@ -162,6 +163,9 @@ func (s *Site) keepRemoteLoginsRevoked() {
 			return slices.Contains(r.RevokedLater, issuer)
 		})
 		r.StoredLater, r.RevokedLater = nil, nil
+		if r.Revoked {
+			s.lostLogin = append(s.lostLogin, name)
+		}
 	}
 }
 

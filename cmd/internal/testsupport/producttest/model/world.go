@@ -71,6 +71,7 @@ type Site struct {
 	copies    map[string]*tagCopy      // by REPOSITORY:TAG
 	firstCopy time.Duration            // no copy is due earlier
 	covered   []string                 // the events that the running webhooks covered at the last list-deliveries
+	lostLogin []string                 // the remotes whose password was ever revoked
 	aged      map[string]*agedRepo
 	files     map[string]*backupFile
 }
