@@ -240,7 +240,8 @@ func (c Copier) copyObjects(ctx context.Context, names []string) error {
 	for _, name := range names {
 		group.Go(func() error {
 			err := c.copyObject(ctx, name)
-			damaged := errors.Is(err, errBadSnapshot) || errors.Is(err, errUnreadable)
+			badSegment := errors.Is(err, errBadSegment) && !errors.Is(err, blobs.ErrNotFound)
+			damaged := badSegment || errors.Is(err, errBadSnapshot) || errors.Is(err, errUnreadable)
 			if damaged && c.skipped != nil {
 				c.skipped.add(name, err)
 				return nil

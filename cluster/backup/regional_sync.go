@@ -45,6 +45,9 @@ func (a *Regional) Run(ctx context.Context, k *Keeper, keys crypt.Keys) error {
 			continue
 		}
 		a.equal.Store(nil)
+		if appeared {
+			a.damaged.Store(false) // The new region may lack other objects.
+		}
 		health.Progress(ctx)
 		writing, err := a.equalize(ctx, k, keys, regions)
 		a.damaged.Store(errors.Is(err, errLatestDamaged))

@@ -229,6 +229,28 @@ func TestASnapshotThatNoRegionHasIntactHoldsNoOtherCopies(t *testing.T) {
 	})
 }
 
+func TestCopiesOfADamagedSegmentArePendingUntilTheNextBackup(t *testing.T) {
+	withRegions(t, func(t *testing.T, f *regionalFixture) {
+		f.regions[2].down.Store(true)
+		f.write(1)
+		time.Sleep(5 * time.Second)
+		for _, name := range f.names(f.regions[0].store, Prefix) {
+			if p, _ := parseName(name); p.First > 0 {
+				f.regions[0].store.Change(name, func(body []byte) []byte { return make([]byte, len(body)) })
+			}
+		}
+		f.regions[2].down.Store(false)
+		time.Sleep(time.Minute)
+		if !f.Pending(t.Context()) {
+			t.Error("no copies are pending, but only one region has the log")
+		}
+		time.Sleep(20 * time.Minute)
+		if f.Pending(t.Context()) {
+			t.Error("copies are still pending")
+		}
+	})
+}
+
 func TestCopiesOfAnUnreadableLatestBackupArePendingUntilTheNextBackup(t *testing.T) {
 	withRegions(t, func(t *testing.T, f *regionalFixture) {
 		chunk := f.rows()[0].GetName() + chunkName(0)
