@@ -2,6 +2,7 @@ package meta
 
 import (
 	"bytes"
+	"encoding/binary"
 	"slices"
 
 	"github.com/pontoon-registry/pontoon/meta/policy"
@@ -25,6 +26,7 @@ import (
 //	rangeRename           the row may have expired
 //	rangeSighting         the row may have expired
 //	rangeUpstreamTag      the row may have expired
+//	rangeSystem           a restore has raised the version from the one in the key
 type cleanupTask struct {
 	key   []byte
 	cause *metav1.Cause
@@ -94,6 +96,8 @@ func (t *txn) runCleanupTask(c cleanupTask) (work int) {
 		t.expireFreezes(name)
 	case rangeRename:
 		t.expireRename(name)
+	case rangeSystem:
+		t.upgradeRestored(uint32(binary.BigEndian.Uint64(c.key[1:])))
 	case rangeSeen:
 		return t.deleteSeenRows(name)
 	case rangeReport:

@@ -184,7 +184,7 @@ func (r renamer) switchNames() error {
 	t.count(r.to, counterDelta{source.GetBytes(), source.GetManifests(), source.GetTags()})
 	t.addActivity(r.to, source.GetLastPush(), source.GetPulls())
 	r.moveAliases()
-	t.vacateName(r.from, r.to)
+	t.vacateName(r.from, r.to, t.wall)
 	r.decide(metav1.RenameState_RENAME_STATE_CLEANING)
 	t.event(&metav1.Event{Action: metav1.Action_ACTION_RENAME_REPOSITORY, Repository: r.to, Subject: r.from})
 	return r.moveRevocations()

@@ -1,12 +1,35 @@
 package meta
 
-import metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+import (
+	"slices"
+
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
 
 // vacateName records that the repository with a name was deleted, or renamed to successor. The row is kept for ever, like the copies
 // of that repository in other clusters.
-func (t *change) vacateName(name, successor string) {
-	if t.tracksRenames() {
-		t.put(nameKey(nil, rangeVacatedName, name), &metav1.Rename{To: successor, Decided: &metav1.Stamp{WallTime: t.wall}})
+func (t *change) vacateName(name, successor string, wall int64) {
+	key := nameKey(nil, rangeVacatedName, name)
+	if t.tracksRenames() && wall >= lookup[metav1.Rename](&t.rows, key).GetDecided().GetWallTime() {
+		t.put(key, &metav1.Rename{To: successor, Decided: &metav1.Stamp{WallTime: wall}})
+	}
+}
+
+// vacateEarlierNames calls vacateName for the deletions and renames that are still known from before version 12.
+func (t *change) vacateEarlierNames() {
+	var names []string
+	t.scan(prefixKey(nil, rangeLife), nil, func(k, _ []byte) bool {
+		l, _ := cutLife(k[1:])
+		names = append(names, l.Repository)
+		return true
+	})
+	for _, name := range slices.Compact(names) {
+		for _, former := range allRows[metav1.FormerLife](&t.rows, livesPrefix(name)) {
+			t.vacateName(name, "", former.GetDeleted().GetWallTime())
+		}
+	}
+	for _, alias := range t.knownRenames() {
+		t.vacateName(alias.GetName(), alias.GetTarget(), alias.GetCreated().GetWallTime())
 	}
 }
 

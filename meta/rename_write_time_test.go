@@ -26,3 +26,21 @@ func TestARenameSupersedesAPredecessorThatHasLeftTheTrash(t *testing.T) {
 		t.Errorf("the moved tag was written at %d, and the predecessor's tag at %d", got, predecessor)
 	}
 }
+
+func TestVersion12KnowsTheNamesThatWereVacatedEarlier(t *testing.T) {
+	s := smallRepository(t, version11)
+	s.renameTo("b/new")
+	s.accept(`delete_repository {repository: "b/new" limit: 100}`)
+	backup := s.backup()
+	s.accept("raise_version {version: 12}\n%s", ldapLogin("cid", "1"))
+	restored := s.restoredFrom(backup, s.backup())
+	restored.accept("tidy")
+	for way, s := range map[string]*storyRunner{"finalized": s, "restored": restored} {
+		for _, name := range []string{"a/old", "b/new"} {
+			if !s.view().hasPrefix(nameKey(nil, rangeVacatedName, name)) {
+				t.Errorf("%s: %s is not recorded", way, name)
+			}
+		}
+		s.wantOldNameServes("a/old")
+	}
+}

@@ -186,7 +186,7 @@ func (t *txn) dropRows(name string, limit int) (*metav1.Result, error) {
 		return countResult(int64(done), true), nil
 	}
 	t.dropRepositoryRow(name)
-	t.vacateName(name, "")
+	t.vacateName(name, "", t.wall)
 	return countResult(int64(done)+1, false), nil
 }
 

@@ -26,6 +26,15 @@ func (t *txn) finalizeUpgrade(c *metav1.RaiseVersion) (*metav1.Result, error) {
 	return result, t.applyControls(t.takenOverProtections(t.rules))
 }
 
+// upgradeRestored is the cleanup task after a restore that has raised the version to 12. The access rules come from the newest
+// state, so they already have their owners.
+func (t *txn) upgradeRestored(previous uint32) {
+	t.upgradeRenames()
+	if previous < version11 {
+		t.delegateEarlierRules(previous)
+	}
+}
+
 // delegateEarlierRules lets project admins keep control of the retention rules that they may have set.
 func (t *txn) delegateEarlierRules(previous uint32) {
 	s := t.retentionState()

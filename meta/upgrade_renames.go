@@ -10,6 +10,7 @@ import (
 // upgradeRenames gives the renames of version 11 the effects that they have from version 12 on. The protections at the time of
 // such a rename are unknown, so the current ones are inherited.
 func (t *txn) upgradeRenames() {
+	t.vacateEarlierNames()
 	t.eachFormerNames("", func(repository string, row *metav1.FormerNames) {
 		names := slices.Clone(row.GetAliases())
 		t.scan(nameKey(nil, rangeInheritedTag, repository), nil, func(k, _ []byte) bool {
