@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -139,10 +140,14 @@ func (t *trustReports) countSealed() (map[string]uint32, error) {
 	defer v.Close()
 	counts := map[string]uint32{}
 	values, err := v.Sealed()
+	revoked, revokedErr := v.RevokedRemotes("") // A rotation waits for these too, but a restore does not need them.
+	for _, row := range revoked {
+		values = append(values, row.GetSealed(), row.GetClientCertificate().GetSealedKey())
+	}
 	for _, value := range values {
 		counts[t.trust.SealedBy(value)]++
 	}
-	return counts, err
+	return counts, cmp.Or(err, revokedErr)
 }
 
 // tokenNeed returns until when this node's tokens need a secret, or nil if they do not. Without access rules, clients use

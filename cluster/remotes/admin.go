@@ -51,36 +51,7 @@ func (r *Remotes) Prepare(ctx context.Context, current *metav1.Remote, s *adminv
 	if err != nil {
 		return nil, meta.Refuse(metav1.Kind_KIND_INVALID, metav1.Noun_NOUN_REMOTE, "remote %s: %w", current.GetName(), err)
 	}
-	if err := r.keepRevoked(ctx, row, current); err != nil {
-		return nil, err
-	}
-	return row, nil
-}
-
-// keepRevoked marks each new secret of row as revoked if it was revoked in an earlier revision of the remote.
-func (r *Remotes) keepRevoked(ctx context.Context, row, current *metav1.Remote) error {
-	if r.cfg.Ledger == nil { // Prepare and Check also work without stored remotes
-		return nil
-	}
-	var revisions []*metav1.Remote
-	// The caller has read current from this node, and a later revocation makes the change conflict.
-	err := r.view(ctx, meta.Read{Local: true}, func(v *meta.View) (err error) {
-		revisions, err = v.RevokedRemotes(row.GetName())
-		return err
-	})
-	for _, earlier := range revisions {
-		returns := func(field string) bool {
-			value, err := r.secret(earlier, field)
-			return err == nil && r.HasSecret(row, field, value) && !r.HasSecret(current, field, value)
-		}
-		if meta.RemotePasswordRevoked(earlier) && returns("password") {
-			row.PasswordIssuers = earlier.GetPasswordIssuers()
-		}
-		if meta.RemoteKeyRevoked(earlier) && returns("client_key") {
-			row.ClientCertificate.KeyIssuers = earlier.GetClientCertificate().GetKeyIssuers()
-		}
-	}
-	return err
+	return r.withRevocations(ctx, row)
 }
 
 func (r *Remotes) setPassword(row, current *metav1.Remote, s *adminv1.RemoteSettings) (err error) {
@@ -157,6 +128,10 @@ func extractCertificates(text string) (string, error) {
 func (r *Remotes) Check(ctx context.Context, row *metav1.Remote, image string) *adminv1.CheckRemoteResponse {
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
+	row, err := r.withRevocations(ctx, row)
+	if err != nil {
+		return &adminv1.CheckRemoteResponse{Problem: err.Error()}
+	}
 	c, err := r.newClient(row, uncachedTokens{r.accountOf(row)}, nil)
 	if err != nil {
 		return &adminv1.CheckRemoteResponse{Problem: err.Error()}

@@ -307,7 +307,8 @@ func TestRemoteWithARevokedSecretDoesNotConnect(t *testing.T) {
 		for _, secrets := range [][2]string{{newKey(), newKey()}, {`user: "u" password: "one"`, `password: "two"`}} {
 			settings, replacement := secrets[0], secrets[1]
 			w.must(w.set("hub", settings))
-			row := meta.RevokeRemoteLogin(w.row("hub"), func(*metav1.Stamp) bool { return true })
+			valid := w.row("hub")
+			row := meta.RevokeRemoteLogin(valid, func(*metav1.Stamp) bool { return true })
 			put := &metav1.PutRemote{Remote: row, Revision: row.GetChanged().GetIndex()}
 			_, err := w.Propose(w.t.Context(), &metav1.Command{Kind: &metav1.Command_PutRemote{PutRemote: put}})
 			w.must(err)
@@ -317,6 +318,9 @@ func TestRemoteWithARevokedSecretDoesNotConnect(t *testing.T) {
 				if !errors.Is(err, remote.ErrDenied) || !strings.Contains(err.Error(), "was revoked") {
 					t.Errorf("%.20s, %s: got %v", settings, when, err)
 				}
+			}
+			if _, err := w.nodes[2].clientOf(w.t.Context(), valid); !errors.Is(err, remote.ErrDenied) {
+				t.Errorf("%.20s, as restored from a backup: got %v", settings, err)
 			}
 			wantRevoked("after the revocation")
 			w.must(w.set("hub", replacement))

@@ -142,6 +142,10 @@ func (r *Remotes) view(ctx context.Context, read meta.Read, fn func(*meta.View) 
 }
 
 func (r *Remotes) clientOf(ctx context.Context, row *metav1.Remote) (*remote.Client, error) {
+	row, err := r.withRevocations(ctx, row)
+	if err != nil {
+		return nil, err
+	}
 	c, created, err := r.cachedOrNew(row)
 	if err != nil {
 		return nil, err

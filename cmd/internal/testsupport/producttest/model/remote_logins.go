@@ -156,7 +156,7 @@ func (s *Site) revokeRemoteLogins(op Op) {
 func (s *Site) keepRemoteLoginsRevoked() {
 	for name, r := range s.remotesInBackup() {
 		later := s.Remotes[name]
-		r.Revoked = r.Revoked || slices.ContainsFunc(r.Issuers, func(issuer string) bool {
+		r.Revoked = slices.Contains(s.lostLogin, name) || slices.ContainsFunc(r.Issuers, func(issuer string) bool {
 			if later != nil && slices.Contains(later.Issuers, issuer) && !slices.Contains(r.StoredLater, issuer) {
 				return later.Revoked
 			}
