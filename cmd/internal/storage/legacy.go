@@ -151,7 +151,7 @@ func (l *LegacyStores) each(
 
 // openLegacy opens the legacy stores, which are then closed together with s. On error, it closes s.
 func (s *Store) openLegacy(ctx context.Context, c *config.Config, m *metrics.Registry) (*LegacyStores, error) {
-	legacy, err := OpenLegacyStores(ctx, c.Stores, OwnDriver{Bucket: s.bucket},
+	legacy, err := OpenLegacyStores(ctx, c.Stores, OwnDriver{Bucket: s.bucket, Directory: s.directory},
 		func(name string) StoreWatcher { return storageMetrics{m, "adopted-" + name} })
 	if err != nil {
 		return nil, errors.Join(err, s.close())

@@ -188,7 +188,8 @@ func (m *Member) jobKeys() blobs.KeyWriter {
 	return m.Stores.Primary().Keys
 }
 
-// storesToMigrate returns the imported stores. Their server-side copies go to this node's store, so a substituteStore disables them.
+// storesToMigrate returns the imported stores. Their server-side copies go to the first store, so a swap of the roles or a
+// substituteStore disables them.
 func (m *Member) storesToMigrate() []adopted.Store {
 	stores := slices.Clone(m.Stores.legacy.Stores)
 	for i, s := range stores {
@@ -196,7 +197,7 @@ func (m *Member) storesToMigrate() []adopted.Store {
 			continue
 		}
 		stores[i].Copy = func(ctx context.Context, key string, size int64, to blobs.Name) (string, error) {
-			if _, found := m.substituteStore(ctx); found {
+			if _, found := m.substituteStore(ctx); found || m.Stores.Primary() != m.Stores.First {
 				return "", blobs.ErrUnsupported
 			}
 			return s.Copy(ctx, key, size, to)
