@@ -1,4 +1,4 @@
-# `make help` lists the targets, and CONTRIBUTING.md explains them. Tests are selected by folder, or by a mark in their
+# `make help` lists the targets, and chaos/README.md explains them. Tests are selected by folder, or by a mark in their
 # source (.ci/marked). .ci/install pins the tools.
 
 SHELL       := bash
@@ -320,7 +320,7 @@ fuzz: ## run each fuzz target for FUZZTIME (30s)
 
 ## Benchmarks
 
-bench: install-test build faults previous ## run the published benchmarks and compare with other registries (ONLY=regexp; see CONTRIBUTING.md)
+bench: install-test build faults previous ## run the published benchmarks and compare with other registries (ONLY=regexp; see chaos/README.md)
 	@.ci/bench '$(value ONLY)'
 	$(E2E) -timeout 2h ./chaos/perf -perf.only='$(value ONLY)' -perf.rounds=$(or $(ROUNDS),3) -perf.scale=$(or $(SCALE),1) \
 		-perf.json='$(abspath $(or $(JSON),$(BIN)/bench.json))'

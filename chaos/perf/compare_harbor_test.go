@@ -14,7 +14,7 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
 )
 
-// Harbor consists of several servers, so the comparison uses one that is already running. CONTRIBUTING.md lists the variables.
+// Harbor consists of several servers, so the comparison uses one that is already running. chaos/README.md lists the variables.
 var peerHarbor = os.Getenv("PEER_HARBOR")
 
 // harborTurn is longer than other turns, because one push to Harbor can take seconds under load.

@@ -81,7 +81,7 @@ func run(ctx context.Context, tree, bin string, releases io.Reader, out io.Write
 	case latest == nil:
 		return errors.New("no release was checked: pipe the output of .ci/releases into this command")
 	case broken > 0:
-		return fmt.Errorf("%d released names are missing or changed: restore them or add aliases (see Compatibility in CONTRIBUTING.md)",
+		return fmt.Errorf("%d released names are missing or changed: restore them or add aliases (see cmd/released/README.md)",
 			broken)
 	}
 	return checkNewPackages(latest, current, newPackages)
