@@ -8,6 +8,7 @@ import (
 	"io"
 	iofs "io/fs"
 	"iter"
+	"maps"
 	"os"
 	"path"
 	"slices"
@@ -139,8 +140,10 @@ func (a *Archive) walk(ctx context.Context, folder, prefix, after string, yield 
 		return false, err
 	}
 	infos := make(map[string]os.FileInfo, len(names))
-	kept := names[:0]
 	for _, name := range names {
+		if dir := folder + name + "/"; !mayContain(dir, prefix) || (dir <= after && !strings.HasPrefix(after, dir)) {
+			continue // Neither a file nor a directory of this name is in the range, and Lstat is slow.
+		}
 		info, err := a.s.dir().Lstat(folder + name)
 		if errors.Is(err, iofs.ErrNotExist) {
 			continue
@@ -152,20 +155,17 @@ func (a *Archive) walk(ctx context.Context, folder, prefix, after string, yield 
 			name += "/"
 		}
 		if blobs.ValidateArchiveName(folder+strings.TrimSuffix(name, "/")) == nil {
-			kept, infos[name] = append(kept, name), info
+			infos[name] = info
 		}
 	}
-	slices.Sort(kept)
-	for _, name := range kept {
+	for _, name := range slices.Sorted(maps.Keys(infos)) {
 		full := folder + name
 		more := true
 		switch {
 		case ctx.Err() != nil:
 			return false, context.Cause(ctx)
 		case infos[name].IsDir():
-			if mayContain(full, prefix) && (full > after || strings.HasPrefix(after, full)) {
-				more, err = a.walk(ctx, full, prefix, after, yield)
-			}
+			more, err = a.walk(ctx, full, prefix, after, yield)
 		case infos[name].Mode().IsRegular() && strings.HasPrefix(full, prefix) && full > after:
 			more = yield(blobs.Object{Key: full, Size: infos[name].Size(), Modified: infos[name].ModTime()})
 		}
