@@ -86,7 +86,8 @@ func createRemote(s *Site, p *Prediction, op Op) {
 		p.Refuse(Absent, Refused)
 	}
 	p.Commit = func(Result) {
-		s.Remotes[op.Name] = &SpareRemote{User: op.Subject, Issuers: []string{s.subject(op.User)}, Revoked: slices.Contains(s.lostLogin, op.Name)}
+		revoked := slices.Contains(s.lostLogin, op.Name)
+		s.Remotes[op.Name] = &SpareRemote{User: op.Subject, Issuers: []string{s.subject(op.User)}, Revoked: revoked}
 		s.noteStoredLogin(op)
 	}
 }
