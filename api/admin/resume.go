@@ -19,14 +19,14 @@ type Sides interface {
 	Newer(context.Context) ([]string, error)
 }
 
-// resumePlanner is implemented by the Members of a node that can detect an outdated state.
-type resumePlanner interface {
+// ResumePlanner is implemented by the Members of a node that can detect an outdated state.
+type ResumePlanner interface {
 	// PlanResume returns the command that discards the cluster's other histories and describes what that loses, or nil if it has none.
 	PlanResume(context.Context) (_ *metav1.ResumeWebhooks, loss string, err error)
 }
 
-// replicaInheritor is implemented by the Members of a node that can take over the replica of the cluster's predecessor.
-type replicaInheritor interface {
+// ReplicaInheritor is implemented by the Members of a node that can take over the replica of the cluster's predecessor.
+type ReplicaInheritor interface {
 	InheritReplica(context.Context)
 }
 
@@ -105,7 +105,7 @@ func describePausedJobs(v *meta.View) (out []string, err error) {
 }
 
 func (r resumeService) planResume(ctx context.Context) (_ *metav1.ResumeWebhooks, loss string, err error) {
-	planner, ok := r.members.(resumePlanner)
+	planner, ok := r.members.(ResumePlanner)
 	if !ok {
 		return nil, "", nil
 	}
@@ -133,7 +133,7 @@ func (r resumeService) ResumeCluster(ctx context.Context, req *adminv1.ResumeClu
 	resume = cmp.Or(resume, &metav1.ResumeWebhooks{})
 	result, err := propose(ctx, r.ledger, &metav1.Command{Kind: &metav1.Command_ResumeWebhooks{ResumeWebhooks: resume}})
 	resumed := result.GetCount().GetRows() > 0
-	if node, ok := r.members.(replicaInheritor); ok && resumed {
+	if node, ok := r.members.(ReplicaInheritor); ok && resumed {
 		node.InheritReplica(ctx)
 	}
 	return &adminv1.ResumeClusterResponse{Resumed: resumed}, err

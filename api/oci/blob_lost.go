@@ -28,7 +28,7 @@ import (
 func (b storedBlob) markLost(reason string) error {
 	ctx, cancel := b.detachedContext(cleanupTimeout)
 	defer cancel()
-	if err := b.checkMayBeLost(ctx); meta.NounOf(err) == metav1.Noun_NOUN_COPIES { // Another region repairs it.
+	if err := b.checkMayBeLost(ctx); push.IsAwaitingCopy(err) { // The store repairs the blob without a push.
 		return err
 	} else if err != nil {
 		b.Log.ErrorContext(ctx, "blob is missing from the store, and was not marked as lost because the store may be misconfigured: "+

@@ -87,11 +87,9 @@ func (c uploader) patchUpload() error {
 	if err := a.Receive(s.ctx, s.limitedBody()); err != nil {
 		return s.abort(a, err, true)
 	}
-	a.FlushSecondCopy(s.ctx)
 	// All bytes have arrived, so a later request must not interrupt the save. It may have to read all pieces back.
-	ctx, cancel := c.detachedContext(c.ProposeTimeout + cleanupTimeout + time.Duration(len(u.GetPieces()))*time.Second)
-	defer cancel()
-	if err := a.Keep(ctx); err != nil {
+	timeout := c.ProposeTimeout + cleanupTimeout + time.Duration(len(u.GetPieces()))*time.Second
+	if err := a.KeepAll(s.ctx, timeout); err != nil {
 		a.Abandon()
 		return err
 	}

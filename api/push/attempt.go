@@ -308,9 +308,14 @@ func (a *Attempt) wrapIfLost(err error) error {
 	return lostUpload(a.id, err)
 }
 
-// FlushSecondCopy waits until another region's store has the received bytes. Call it before a Keep with a short deadline, which would
-// discard a copy that is still crossing a slow link. No more bytes may be received afterwards.
-func (a *Attempt) FlushSecondCopy(ctx context.Context) { a.second.close(ctx) }
+// KeepAll is Keep for an attempt that has received all its bytes. It first waits until another region's store has them or ctx ends.
+// The timeout starts after that wait, so that it discards no copy on a slow link. The end of ctx does not interrupt the save.
+func (a *Attempt) KeepAll(ctx context.Context, timeout time.Duration) error {
+	a.second.close(ctx)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), timeout)
+	defer cancel()
+	return a.Keep(ctx)
+}
 
 // Keep closes the writer and saves all progress for a later attempt.
 func (a *Attempt) Keep(ctx context.Context) error {

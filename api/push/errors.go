@@ -23,6 +23,9 @@ func Mismatch(claimed, computed meta.Digest) error {
 	return invalid(metav1.Noun_NOUN_DIGEST, "digest: expected %s, got content of %s", claimed, computed)
 }
 
+// IsAwaitingCopy reports whether err asks the client to retry while a blob is copied between the cluster's stores.
+func IsAwaitingCopy(err error) bool { return meta.NounOf(err) == metav1.Noun_NOUN_COPIES }
+
 // lostUpload tells the client to start over if err means that the store has lost the saved bytes or cannot continue them
 // (BLOB-6). It returns other errors unchanged.
 func lostUpload(id string, err error) error {

@@ -19,9 +19,9 @@ import (
 )
 
 // standbySource finds the parts of a Config that the components of a standby read, in the source of package server
-// and of storage.Open.
+// and of storage.Set.
 type standbySource struct {
-	// unvisited holds the functions, and the methods of the registry as "r.NAME".
+	// unvisited holds the functions, the methods of the registry as "r.NAME", and those of storage.Set as "r.stores.NAME".
 	unvisited map[string]*ast.FuncDecl
 	// reads holds selectors of fields and methods, such as "Standby.MaxAge" and "ForOCI".
 	reads map[string]bool
@@ -39,6 +39,8 @@ func readsOfStandby(t *testing.T) []string {
 		for _, d := range file.Decls {
 			switch f, ok := d.(*ast.FuncDecl); {
 			case !ok:
+			case file.Name.Name == "storage" && f.Recv != nil:
+				s.unvisited["r.stores."+f.Name.Name] = f
 			case file.Name.Name == "storage":
 				s.unvisited["storage."+f.Name.Name] = f
 			case f.Recv == nil:
@@ -49,6 +51,9 @@ func readsOfStandby(t *testing.T) []string {
 		}
 	}
 	s.visit("r.components")
+	if !s.reads["Replica.Configured"] || !s.reads["Replica.Storage"] {
+		t.Fatal("the settings that storage.Set.HasPrimaryStore reads were not found")
+	}
 	return append(slices.Sorted(maps.Keys(s.reads)), "Log", "StartsAsStandby") // Serve reads these before it builds a node.
 }
 
@@ -65,6 +70,10 @@ func (s standbySource) visit(name string) {
 			config = p.Names[0].Name + "."
 		}
 	}
+	isOfSet := strings.HasPrefix(name, "r.stores.")
+	if isOfSet {
+		config = "s.cfg."
+	}
 	skipped := map[ast.Node]bool{}
 	ast.Inspect(f.Body, func(n ast.Node) bool {
 		switch n := n.(type) {
@@ -76,6 +85,9 @@ func (s standbySource) visit(name string) {
 			s.visit(types.ExprString(n.Fun))
 		case *ast.SelectorExpr:
 			s.visit(types.ExprString(n))
+			if isOfSet && types.ExprString(n.X) == "s" {
+				s.visit("r.stores." + n.Sel.Name)
+			}
 			selector, found := strings.CutPrefix(types.ExprString(n), config)
 			if found && !strings.Contains(selector, "(") {
 				s.reads[selector], skipped[n] = true, true

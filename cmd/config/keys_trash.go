@@ -29,7 +29,8 @@ func trashKeys(c *Config) []key {
 				}
 				return ""
 			}},
-			doc: "How long deleted and overwritten images can be restored, up to 3650d. They use storage for that time. " +
+			doc: "How long a deletion or an overwrite can be undone, up to 3650d. " +
+				"Overwritten images stay until retention or gc.untagged deletes them. Images in the trash use storage. " +
 				"Default: 14d, or 0 in a cluster that was upgraded from a release without a trash.",
 		},
 		{

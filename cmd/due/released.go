@@ -1,13 +1,13 @@
 // Package due reports which scheduled tasks are overdue.
 //
-// Deprecated: The code is now in cmd/internal/server. This package remains for compatibility.
+// Deprecated: The code is now in cmd/internal/jobs. This package remains for compatibility.
 package due
 
 import (
 	"time"
 
 	"github.com/pontoon-registry/pontoon/cmd/config"
-	"github.com/pontoon-registry/pontoon/cmd/internal/server"
+	"github.com/pontoon-registry/pontoon/cmd/internal/jobs"
 	"github.com/pontoon-registry/pontoon/meta"
 )
 
@@ -16,5 +16,5 @@ import (
 //
 // Deprecated: Use the admin API's GetStatus, or the metrics.
 func Tasks(c *config.Config, ledger meta.Ledger, now time.Time) map[string]bool {
-	return server.DueTasks(c, ledger, now)
+	return jobs.DueTasks(c, ledger, now)
 }

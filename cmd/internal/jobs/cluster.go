@@ -3,6 +3,7 @@ package jobs
 import (
 	"cmp"
 	"context"
+	"errors"
 	"slices"
 	"sync"
 	"time"
@@ -11,6 +12,10 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/pontoon-registry/pontoon/api/metrics"
+	"github.com/pontoon-registry/pontoon/cluster"
+	"github.com/pontoon-registry/pontoon/cluster/transport"
+	"github.com/pontoon-registry/pontoon/cmd/config"
 	"github.com/pontoon-registry/pontoon/meta/health"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 	checkupv1 "github.com/pontoon-registry/pontoon/proto/pontoon/checkup/v1"
@@ -28,6 +33,35 @@ type Node struct {
 	Registry *health.Registry
 	// Dial returns the connection to the node with the given ID.
 	Dial func(id string) (grpc.ClientConnInterface, error)
+}
+
+// NewNode returns the Node of a cluster member whose jobs run in registry.
+func NewNode(c *config.Config, member *cluster.Node, registry *health.Registry) Node {
+	dial := func(id string) (grpc.ClientConnInterface, error) {
+		host := member.Transport()
+		if host == nil {
+			return nil, errors.New("this node has no cluster listener")
+		}
+		return host.Conn(id, transport.Control)
+	}
+	node := Node{ID: member.ID(), Name: c.Cluster.NodeName, Registry: registry, Dial: dial}
+	if len(c.Regions) > 1 {
+		node.Region = c.Cluster.Region
+	}
+	return node
+}
+
+// Register provides the health of this node's jobs to other nodes, and that of its own and the leader's jobs as metrics.
+func (n Node) Register(member *cluster.Node, m *metrics.Registry, scrapeTimeout time.Duration) error {
+	if host := member.Transport(); host != nil {
+		checkupv1.RegisterJobHealthServiceServer(host.Registrar(), n)
+	}
+	return m.WatchJobs(func() []*adminv1.JobHealth {
+		ctx, cancel := context.WithTimeout(context.Background(), scrapeTimeout)
+		defer cancel()
+		leader := member.LeaderID() // Every other follower is scraped too.
+		return n.Collect(ctx, []*adminv1.Member{{Id: leader, Leader: true, Reachable: leader != ""}})
+	})
 }
 
 // ListJobs implements JobHealthService.
@@ -76,11 +110,6 @@ func (n Node) Collect(ctx context.Context, members []*adminv1.Member) []*adminv1
 	})
 	group(out)
 	return out
-}
-
-// WithLeader returns the jobs of this node and of the leader, whose ID is empty if there is none. It makes at most one call.
-func (n Node) WithLeader(ctx context.Context, leader string) []*adminv1.JobHealth {
-	return n.Collect(ctx, []*adminv1.Member{{Id: leader, Leader: true, Reachable: leader != ""}})
 }
 
 // fetch returns the jobs of another node, or none if its release does not report them.

@@ -124,7 +124,6 @@ var notJobs = map[string]int{
 	// These run inside a registered job.
 	"gc.go registerJob":                1,
 	"regions_write.go copyUncommitted": 1,
-	"standby.go findListener":          1,
 	"identity.go queryPeerStores":      1,
 	"roles.go Restarting":              1,
 }

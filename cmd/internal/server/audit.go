@@ -6,8 +6,6 @@ import (
 
 	"github.com/pontoon-registry/pontoon/api/admin"
 	"github.com/pontoon-registry/pontoon/cluster/audit"
-	"github.com/pontoon-registry/pontoon/cmd/internal/denials"
-	auditv1 "github.com/pontoon-registry/pontoon/proto/pontoon/audit/v1"
 )
 
 // openAudit opens the audit log and serves it to the other nodes.
@@ -27,14 +25,4 @@ func (r *registry) openAudit(context.Context) error {
 		r.audit.Serve(host.Registrar())
 	}
 	return r.metrics.WatchAudit(r.audit.Figures, r.audit.Lag)
-}
-
-// openDenials creates the log of recent denials and serves it to the other nodes.
-func (r *registry) openDenials(context.Context) error {
-	recent := denials.New(denials.Config{NodeID: r.node.ID(), Ledger: r.ledger, Dial: bulkDialer(r.node)})
-	if host := r.node.Transport(); host != nil {
-		auditv1.RegisterRecentDenialServiceServer(host.Registrar(), recent)
-	}
-	r.adminConfig.Denials, r.listener.config.OnDenial = recent, recent.Add
-	return nil
 }

@@ -73,6 +73,7 @@ func (r *registry) components(kind scope) []component {
 		}},
 		{onMember, r.openFleet, func() { r.addNodeJob(untilShutdown, "agent-tracker", r.agents.runFleet) }},
 		{onMember, r.openVerifier, nil},
+		{onMember, r.openCompliance, nil},
 		{onMember, r.openScans, nil},
 		{onMember, r.openPackages, nil},
 		{onMember, r.openJira, nil},

@@ -9,6 +9,7 @@ import (
 
 	"github.com/pontoon-registry/pontoon/api"
 	"github.com/pontoon-registry/pontoon/cluster"
+	"github.com/pontoon-registry/pontoon/cluster/standby"
 	"github.com/pontoon-registry/pontoon/cmd/internal/recovery/outdated"
 )
 
@@ -104,3 +105,12 @@ func (h nodeHealth) DebugState() any {
 		Hash    string `json:"hash"`
 	}{h.node.ID(), applied, hex.EncodeToString(hash)}
 }
+
+// standbyHealth adapts a standby to api.Node.
+type standbyHealth struct{ *standby.Standby }
+
+// Started implements api.Node. A restart would not help a standby that waits for the replica.
+func (standbyHealth) Started() bool { return true }
+
+// DebugState implements api.Node.
+func (h standbyHealth) DebugState() any { return h.Status() }

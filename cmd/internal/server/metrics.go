@@ -8,6 +8,7 @@ import (
 
 	"github.com/pontoon-registry/pontoon/api/metrics"
 	"github.com/pontoon-registry/pontoon/cluster"
+	"github.com/pontoon-registry/pontoon/cmd/internal/jobs"
 	"github.com/pontoon-registry/pontoon/meta"
 )
 
@@ -39,9 +40,8 @@ func (r *registry) registerMemberMetrics(context.Context) error {
 	m := r.metrics
 	return errors.Join(
 		m.WatchNode(r.nodeStats),
-		r.serveJobHealth(),
 		m.WatchElections(func() iter.Seq2[string, uint64] { return electionsWon(r.node) }),
-		m.WatchTasks(func() map[string]bool { return DueTasks(r.cfg, r.node, time.Now()) }),
+		m.WatchTasks(func() map[string]bool { return jobs.DueTasks(r.cfg, r.node, time.Now()) }),
 		m.WatchLifecycle(r.node),
 	)
 }

@@ -164,10 +164,9 @@ func (r *registry) reloadStore(ctx context.Context) error {
 	if reason := c.HiddenKeys(); reason != "" {
 		r.log.Warn("the credentials in the configuration file are not in use: "+reason, "config", c.File)
 	}
-	err = r.stores.RenewCredentials(ctx, c.Config)
-	if r.storage != nil {
+	if r.isMember() {
 		r.notifier.Renew(c.Notifications.Endpoints)
-		err = errors.Join(err, r.storage.RenewBackupCredentials(ctx, c.Config))
+		err = r.storage.RenewBackupCredentials(ctx, c.Config)
 	}
-	return err
+	return errors.Join(err, r.stores.RenewCredentials(ctx, c.Config))
 }

@@ -76,6 +76,7 @@ func TestVariableOverridingReloadedKeysIsReported(t *testing.T) {
 		var log syncBuffer
 		read := parseConfig(t, file, variable)
 		r := &registry{log: slog.New(slog.NewTextHandler(&log, nil)), stores: &storage.Set{First: &storage.Store{}}}
+		r.storage = &storage.Member{Stores: r.stores, Backups: &storage.Backups{}}
 		r.settings.source = config.Reread{Host: testProcess().Host, First: read, Read: func() (*config.Loaded, error) { return read, nil }}
 		name, _, _ := strings.Cut(variable, "=")
 		want := "$" + name + " overrides the file; a variable changes only with a restart"

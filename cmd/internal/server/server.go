@@ -22,9 +22,6 @@ import (
 	"context"
 	"errors"
 	"io"
-	"log/slog"
-	"net"
-	"net/netip"
 	"sync"
 	"time"
 
@@ -118,30 +115,4 @@ func Serve(ctx context.Context, o Options) error {
 	r := newRegistry(fitted, p, log)
 	r.listener.onReady, r.settings.source = onReady, settings
 	return errors.Join(serveStandby(ctx, r, runNode), p.faults.Close())
-}
-
-// Simulation replaces the sockets of a single node, because a goroutine that waits for a real socket stops the clock of
-// testing/synctest. It covers http.addr, the admin socket, remotes, scanners, and webhooks that the admin API creates.
-// A simulated node ignores SIGHUP.
-type Simulation interface {
-	// Listen accepts connections at a host:port or at the path of a Unix socket.
-	Listen(address string) net.Listener
-	Dial(ctx context.Context, network, address string) (net.Conn, error)
-	Resolve(ctx context.Context, network, host string) ([]netip.Addr, error)
-}
-
-// simulatedTimeScale slows down Raft's timers, which cost CPU time and have no purpose on a single node.
-const simulatedTimeScale = 3
-
-// openTracing starts the export of traces if an endpoint is set, and returns the logger for the node. Invalid variables
-// only disable tracing, because a platform may set them for all programs, with values that Pontoon does not support.
-func openTracing(ctx context.Context, c *config.Config, p Process, log *slog.Logger) (*tracing.Tracing, *slog.Logger) {
-	t, err := tracing.Open(ctx, tracing.Config{Getenv: p.Getenv, Node: c.Cluster.NodeName, Release: p.Release, Log: log})
-	if err != nil {
-		log.Warn("tracing is off because its configuration is invalid", "error", err)
-	}
-	if t == nil {
-		return nil, log
-	}
-	return t, logging.WithTraceIDs(log)
 }

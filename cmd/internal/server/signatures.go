@@ -2,16 +2,14 @@ package server
 
 import (
 	"context"
-	"errors"
 
 	"github.com/pontoon-registry/pontoon/api/admin"
 	"github.com/pontoon-registry/pontoon/api/metrics"
-	"github.com/pontoon-registry/pontoon/cluster/census"
 	"github.com/pontoon-registry/pontoon/cluster/examine"
 	"github.com/pontoon-registry/pontoon/cluster/signature"
 )
 
-// openVerifier creates the signature verifier, and registers its leader job and the one that counts images for the policy metrics.
+// openVerifier creates the signature verifier, and registers its leader job.
 // It needs the proxy. Signatures bypass the layer cache, because each is read only once.
 func (r *registry) openVerifier(context.Context) error {
 	verifier := examine.New(examine.Config{
@@ -19,8 +17,5 @@ func (r *registry) openVerifier(context.Context) error {
 	})
 	r.adminConfig.Signatures = &admin.Signatures{Check: signature.Check, Examine: verifier.Examine}
 	addLeaderJob(r.node, "signatures", verifier.Lead)
-	c := &census.Census{Ledger: r.ledger}
-	addLeaderJob(r.node, "compliance", c.Lead)
-	signatureStats := func() metrics.SignatureStats { return verifier.Figures() }
-	return errors.Join(r.metrics.WatchCensus(c.Figures), r.metrics.WatchExaminer(signatureStats))
+	return r.metrics.WatchExaminer(func() metrics.SignatureStats { return verifier.Figures() })
 }

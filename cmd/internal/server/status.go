@@ -2,17 +2,13 @@ package server
 
 import (
 	"context"
-	"errors"
 	"time"
 
-	"google.golang.org/grpc"
 	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/pontoon-registry/pontoon/api/admin"
 	"github.com/pontoon-registry/pontoon/cluster"
-	"github.com/pontoon-registry/pontoon/cluster/backup"
-	"github.com/pontoon-registry/pontoon/cluster/schedule"
-	"github.com/pontoon-registry/pontoon/cluster/transport"
 	"github.com/pontoon-registry/pontoon/cmd/config"
 	"github.com/pontoon-registry/pontoon/cmd/internal/jobs"
 	"github.com/pontoon-registry/pontoon/cmd/internal/p2p/fleet"
@@ -21,7 +17,6 @@ import (
 	"github.com/pontoon-registry/pontoon/cmd/internal/storage"
 	"github.com/pontoon-registry/pontoon/meta"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
-	checkupv1 "github.com/pontoon-registry/pontoon/proto/pontoon/checkup/v1"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
@@ -41,10 +36,10 @@ type statusService struct {
 
 func (r *registry) openStatus(context.Context) error {
 	r.status = &statusService{
-		cfg: r.cfg, process: r.process, node: r.node, pause: r.pause(), jobs: r.jobHealth(), listener: &r.listener,
-		storage: r.storage, checks: r.checks, fleet: r.agents.fleet, draining: r.shutdown.draining,
+		cfg: r.cfg, process: r.process, node: r.node, pause: r.pause(), jobs: jobs.NewNode(r.cfg, r.node, &r.jobs.health),
+		listener: &r.listener, storage: r.storage, checks: r.checks, fleet: r.agents.fleet, draining: r.shutdown.draining,
 	}
-	return nil
+	return r.status.jobs.Register(r.node, r.metrics, scrapeTimeout)
 }
 
 // Status implements admin.Members. It adds the jobs of all members and the protection to the node's status.
@@ -72,7 +67,7 @@ func (s *statusService) nodeStatus(ctx context.Context) *adminv1.GetStatusRespon
 		Store:         s.storage.Stores.Primary().Settings.Description(),
 		DataDirectory: s.cfg.Cluster.DataDir,
 		Phase:         status.Phase,
-		Due:           DueTasks(s.cfg, s.node, time.Now()),
+		Due:           jobs.DueTasks(s.cfg, s.node, time.Now()),
 	}
 	if status.Fresh >= 0 {
 		node.Fresh = durationpb.New(status.Fresh)
@@ -132,12 +127,18 @@ func (s *statusService) storageJobs(ctx context.Context) []*adminv1.JobHealth {
 	return jobs.OfStorage(s.jobs.Collect(ctx, membersToProto(s.node.Status(ctx).Members)))
 }
 
-// PlanResume is an optional method of admin.Members, with which the admin API resumes an outdated cluster.
+// The admin API finds these interfaces by type assertion.
+var (
+	_ admin.ResumePlanner    = (*statusService)(nil)
+	_ admin.ReplicaInheritor = (*statusService)(nil)
+)
+
+// PlanResume implements admin.ResumePlanner.
 func (s *statusService) PlanResume(ctx context.Context) (_ *metav1.ResumeWebhooks, loss string, err error) {
 	return s.pause.PlanResume(ctx)
 }
 
-// InheritReplica is an optional method of admin.Members, which the admin API calls after it has resumed the cluster.
+// InheritReplica implements admin.ReplicaInheritor.
 func (s *statusService) InheritReplica(ctx context.Context) { s.storage.InheritReplica(ctx) }
 
 func membersToProto(members []cluster.Member) (out []*adminv1.Member) {
@@ -176,74 +177,4 @@ func countVoters(s cluster.Status) (n int) {
 		}
 	}
 	return n
-}
-
-// serveJobHealth provides the health of this node's jobs to other nodes and as metrics.
-func (r *registry) serveJobHealth() error {
-	if host := r.node.Transport(); host != nil {
-		checkupv1.RegisterJobHealthServiceServer(host.Registrar(), r.jobHealth())
-	}
-	return r.metrics.WatchJobs(func() []*adminv1.JobHealth {
-		ctx, cancel := context.WithTimeout(context.Background(), scrapeTimeout)
-		defer cancel()
-		return r.jobHealth().WithLeader(ctx, r.node.LeaderID()) // every other follower is scraped too
-	})
-}
-
-func (r *registry) jobHealth() jobs.Node {
-	dial := func(id string) (grpc.ClientConnInterface, error) {
-		host := r.node.Transport()
-		if host == nil {
-			return nil, errors.New("this node has no cluster listener")
-		}
-		return host.Conn(id, transport.Control)
-	}
-	node := jobs.Node{ID: r.node.ID(), Name: r.cfg.Cluster.NodeName, Registry: &r.jobs.health, Dial: dial}
-	if len(r.cfg.Regions) > 1 {
-		node.Region = r.cfg.Cluster.Region
-	}
-	return node
-}
-
-// DueTasks reports for "backup", "gc" and "retention" whether the schedule has called for a run since the last run ended,
-// so that one alert fits every schedule. A task that has never run is due. A task that is disabled, has no schedule or
-// cannot be read is omitted.
-//
-// DueTasks reads the local state, so it works on every node and without a quorum. It starts nothing, and is safe for
-// concurrent use.
-func DueTasks(c *config.Config, ledger meta.Ledger, now time.Time) map[string]bool {
-	due := map[string]bool{}
-	evaluate := func(task, spec string, ended *metav1.Stamp) {
-		if times, err := schedule.Parse(spec); err == nil { // an empty schedule and "never" do not parse
-			next := times.Next(time.Unix(0, ended.GetWallTime()))
-			due[task] = !next.IsZero() && next.Before(now)
-		}
-	}
-	_ = ledger.View(context.Background(), meta.Read{Local: true}, func(v *meta.View) error { // health checks report an unreadable state
-		if rows, err := v.Backups(); err == nil && c.Backup.Enabled {
-			evaluate("backup", c.Backup.Schedule, lastBackup(rows))
-		}
-		if cycles, err := v.Cycles(1); err == nil && c.GC.Enabled {
-			evaluate("gc", c.GC.Schedule, append(cycles, nil)[0].GetEnded())
-		}
-		schedules, _ := v.Schedules() // an unreadable state has none
-		for _, s := range schedules {
-			if !due["retention"] && s.Doubt() == nil { // otherwise the schedule is waiting for an approval
-				evaluate("retention", s.State.GetSchedule(), s.State.GetScheduled())
-			}
-		}
-		return nil
-	})
-	return due
-}
-
-// lastBackup returns when the newest snapshot in the backup location was completed, or nil if there is none.
-func lastBackup(rows []meta.BackupItem) (last *metav1.Stamp) {
-	for _, b := range rows {
-		archived := b.GetPlace() == backup.PlaceArchive && b.GetState() == metav1.BackupState_BACKUP_STATE_COMPLETE
-		if archived && b.GetCompleted().GetIndex() > last.GetIndex() {
-			last = b.GetCompleted()
-		}
-	}
-	return last
 }

@@ -7,13 +7,10 @@ import (
 	"strings"
 	"time"
 
-	"github.com/pontoon-registry/pontoon/api/admin"
 	"github.com/pontoon-registry/pontoon/api/auth"
 	"github.com/pontoon-registry/pontoon/cluster"
-	"github.com/pontoon-registry/pontoon/cluster/audit"
 	"github.com/pontoon-registry/pontoon/cmd/internal/login"
 	"github.com/pontoon-registry/pontoon/cmd/internal/userkeys"
-	"github.com/pontoon-registry/pontoon/meta/policy"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
@@ -44,27 +41,4 @@ func (l localUsers) NewLink(name string, lifetime time.Duration) (string, *metav
 		return "", nil, fmt.Errorf("read the cluster's CA certificate: %w", err)
 	}
 	return strings.Replace(url, "#", "?"+query+"#", 1), link, nil
-}
-
-var _ admin.ProjectHistory = (*audit.Trail)(nil)
-
-// personalProjects returns the function that gives a user a personal project at login, or nil if that is turned off. A failure
-// does not fail the login.
-func (r *registry) personalProjects() func(context.Context, policy.Identity) bool {
-	if !r.cfg.Projects.Personal || !r.cfg.Auth.Login() {
-		return nil
-	}
-	if err := r.cfg.NoTokens(); err != nil {
-		r.log.Warn("projects.personal has no effect on this node", "error", err)
-		return nil
-	}
-	hasUser := func(name string) bool { return r.auth.HasUser(name) } // r.auth is set later
-	projects := admin.NewPersonalProjects(admin.Config{Ledger: r.ledger, Audit: r.audit, HasUser: hasUser})
-	return func(ctx context.Context, id policy.Identity) bool {
-		changed, err := projects.Ensure(ctx, id)
-		if err != nil {
-			r.log.Warn("a personal project could not be created; a later login tries again", "error", err)
-		}
-		return changed
-	}
 }

@@ -7,6 +7,7 @@ import (
 	"github.com/pontoon-registry/pontoon/api/metrics"
 	"github.com/pontoon-registry/pontoon/blobs"
 	"github.com/pontoon-registry/pontoon/blobs/ahead"
+	"github.com/pontoon-registry/pontoon/cluster/standby"
 	"github.com/pontoon-registry/pontoon/cmd/faults"
 	"github.com/pontoon-registry/pontoon/cmd/internal/tracing"
 )
@@ -77,6 +78,12 @@ func decorate(s blobs.Store, c stackConfig) stack {
 		return client
 	}
 	return stack{Blobs: s, forClients: forClients, alive: alive}
+}
+
+// ForStandbyClients returns the replica's layers with the decorators that a standby has instead of those of forClients.
+func (s *Set) ForStandbyClients(state *standby.Standby) blobs.Store {
+	client := state.Layers(s.First.Blobs)  // Finds migrated layers under the keys of their imported copies.
+	return s.options.Tracing.Store(client) // Records spans.
 }
 
 func alwaysOK(context.Context) error { return nil }

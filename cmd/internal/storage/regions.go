@@ -1,27 +1,17 @@
 package storage
 
 import (
-	"cmp"
 	"context"
 	"fmt"
-	"math"
 	"slices"
 	"strings"
-	"time"
 
-	"github.com/pontoon-registry/pontoon/api/metrics"
 	"github.com/pontoon-registry/pontoon/api/oci"
-	"github.com/pontoon-registry/pontoon/blobs"
 	"github.com/pontoon-registry/pontoon/blobs/cache"
-	"github.com/pontoon-registry/pontoon/blobs/paced"
 	"github.com/pontoon-registry/pontoon/cluster"
-	"github.com/pontoon-registry/pontoon/cluster/backup"
-	"github.com/pontoon-registry/pontoon/cluster/gc"
 	"github.com/pontoon-registry/pontoon/cluster/replica"
 	"github.com/pontoon-registry/pontoon/cluster/transport"
-	"github.com/pontoon-registry/pontoon/cmd/internal/recovery/verification"
 	"github.com/pontoon-registry/pontoon/meta"
-	"github.com/pontoon-registry/pontoon/meta/health"
 	clusterv1 "github.com/pontoon-registry/pontoon/proto/pontoon/cluster/v1"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
@@ -133,47 +123,6 @@ func (p regionPeers) Fetch(ctx context.Context, node string, req *clusterv1.Fetc
 	return clusterv1.NewRegionCopyServiceClient(conn).Fetch(ctx, req)
 }
 
-// openRegionStatus adds the regional stores to the health report and the metrics.
-func (m *Member) openRegionStatus() error {
-	if m.Regions == nil {
-		return nil
-	}
-	addLeaderJob(m.node, "region-copies", func(ctx context.Context) error {
-		health.Watch(ctx, func(ctx context.Context) error {
-			report, err := m.ReadRegions(ctx)
-			return cmp.Or(err, report.Err())
-		})
-		health.Done(ctx, nil, time.Time{})
-		<-ctx.Done()
-		return nil
-	})
-	return m.metrics.WatchRegions(func() metrics.RegionStats {
-		ctx, cancel := context.WithTimeout(context.Background(), scrapeTimeout)
-		defer cancel()
-		report, _ := m.ReadRegions(ctx) // The gauges are absent without it.
-		stats := m.Regions.Stats()
-		return metrics.RegionStats{Status: report.ListRegionsResponse, CopiedBytes: stats.CopiedBytes, RemoteReads: stats.RemoteReads}
-	})
-}
-
-// ReadRegions reports on the regional stores from the local state and the last probes. It sends no request.
-func (m *Member) ReadRegions(ctx context.Context) (verification.Regions, error) {
-	errs, configured := map[string]error{}, map[string]verification.ConfiguredStore{}
-	if m.Regions != nil {
-		for _, s := range m.Regions.Stores(ctx) {
-			errs[s.Region] = cmp.Or(s.Err, s.WriteErr)
-		}
-	}
-	for _, c := range m.cfg.Regions {
-		live, hasMembers := regionPeers{m.node}.Nodes(c.Name)
-		down := hasMembers && len(live) == 0 && c.Name != m.cfg.Cluster.Region
-		configured[c.Name] = verification.ConfiguredStore{Location: c.Storage.Place(), Err: errs[c.Name], NodesDown: down}
-	}
-	return readLocal(ctx, m.node, func(v *meta.View) (verification.Regions, error) {
-		return verification.ReadRegions(v, configured, time.Now())
-	})
-}
-
 // regionAdvice returns owner.Cluster.RegionAdvice.
 func (m *Member) regionAdvice() string {
 	if len(m.cfg.Regions) <= 1 {
@@ -184,68 +133,4 @@ func (m *Member) regionAdvice() string {
 		names = append(names, c.Name)
 	}
 	return " If this is the store of a new region, run `pontoon region add " + strings.Join(names, " ") + "`."
-}
-
-func (m *Member) regionsForGC(ctx context.Context) (all []gc.Region) {
-	for _, s := range m.RegionalStores(ctx) {
-		region := gc.Region{Name: s.Region, Err: s.Err}
-		if s.Err == nil {
-			region.Store, region.Mark = m.faults.Store("gc", m.Stores.Regional[s.Region].Blobs), m.Owner.regionMarks[s.Region]
-			region.Applied = func(ctx context.Context) uint64 { return appliedIn(m.node.Status(ctx).Members, s.Region) }
-			region.DropCopy = func(ctx context.Context, d meta.Digest, key string, size int64) error {
-				return m.Regions.NoteDamaged(ctx, s.ID, paced.Layer{Key: key, Digest: d.String(), Size: size})
-			}
-		}
-		all = append(all, region)
-	}
-	return all
-}
-
-// appliedIn returns the lowest applied index of a region's members that respond, or 0 if it has members and none responds. A
-// single silent node does not hold deletions back: as with one store, only gc.delay protects its pulls.
-func appliedIn(members []cluster.Member, region string) uint64 {
-	lowest, silent := uint64(math.MaxUint64), false
-	for _, m := range members {
-		switch {
-		case m.GetRegion() != region:
-		case m.Reachable:
-			lowest = min(lowest, m.Applied)
-		default:
-			silent = true
-		}
-	}
-	if silent && lowest == math.MaxUint64 {
-		return 0
-	}
-	return lowest
-}
-
-// openRegionalArchive returns the archive that keeps backups and the audit log in every region, and registers its job. It uses
-// home, the archive in this node's store, while no regional store is usable, as before the first is added.
-func (m *Member) openRegionalArchive(home blobs.Archive) blobs.Archive {
-	archive := &backup.Regional{Logger: m.log, Available: func(ctx context.Context) (all []backup.Region) {
-		for _, s := range m.RegionalStores(ctx) {
-			if s.Err == nil {
-				all = append(all, backup.Region{Name: s.Region, ID: s.ID, Archive: s.Archive, Owns: m.Owner.RegionCheck(s.Region)})
-			}
-		}
-		if len(all) == 0 {
-			all = append(all, backup.Region{Name: m.cfg.Cluster.Region, Archive: home, Owns: m.Owner.CheckOwner})
-		}
-		return all
-	}}
-	addLeaderJob(m.node, "region-backups", func(ctx context.Context) error { return archive.Run(ctx, m.Backups.Job, m.Backups.Keys) })
-	return archive
-}
-
-// backupCopiesPending implements replica.RegionsConfig.BackupsPending.
-func (m *Member) backupCopiesPending(ctx context.Context) bool {
-	archive, regional := m.Backups.Archive.(*backup.Regional)
-	return regional && archive.Pending(ctx)
-}
-
-// IsCopyingBackups reports whether a verification should wait for copies of backups.
-func (m *Member) IsCopyingBackups(ctx context.Context) bool {
-	archive, regional := m.Backups.Archive.(*backup.Regional)
-	return regional && archive.Pending(ctx) && !archive.Damaged()
 }
