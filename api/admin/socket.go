@@ -191,6 +191,20 @@ func ConnContext(ctx context.Context, c net.Conn) context.Context {
 	return ctx
 }
 
+// peerUID returns the user ID of the peer of a Unix socket.
+func peerUID(c net.Conn) (uid int, err error) {
+	u, ok := c.(*net.UnixConn)
+	if !ok {
+		return 0, fmt.Errorf("connection is a %T, expected a unix socket", c)
+	}
+	raw, err := u.SyscallConn()
+	if err != nil {
+		return 0, err
+	}
+	controlErr := raw.Control(func(fd uintptr) { uid, err = socketPeerUID(int(fd)) })
+	return uid, errors.Join(controlErr, err)
+}
+
 // identifyPeer returns the identity from a connection's peer credentials, or an error if that user is not allowed.
 func identifyPeer(c net.Conn) (policy.Identity, error) {
 	uid, err := peerUID(c)

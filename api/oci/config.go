@@ -1,6 +1,7 @@
 package oci
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -187,14 +188,14 @@ func (c *Config) ForPush() push.Config {
 }
 
 func (c *Config) setDefaults() {
-	orDefault(&c.RedirectLifetime, 20*time.Minute)
-	orDefault(&c.CatalogMax, 1000)
-	orDefault(&c.TagsMax, 10_000)
-	orDefault(&c.IdleTimeout, Silence)
-	orDefault(&c.ProposeTimeout, push.DefaultProposeTimeout)
-	orDefault(&c.SaveBytes, push.DefaultSaveBytes)
-	orDefault(&c.SaveInterval, push.DefaultSaveInterval)
-	orDefault(&c.PullsInterval, time.Minute)
+	c.RedirectLifetime = cmp.Or(c.RedirectLifetime, 20*time.Minute)
+	c.CatalogMax = cmp.Or(c.CatalogMax, 1000)
+	c.TagsMax = cmp.Or(c.TagsMax, 10_000)
+	c.IdleTimeout = cmp.Or(c.IdleTimeout, Silence)
+	c.ProposeTimeout = cmp.Or(c.ProposeTimeout, push.DefaultProposeTimeout)
+	c.SaveBytes = cmp.Or(c.SaveBytes, push.DefaultSaveBytes)
+	c.SaveInterval = cmp.Or(c.SaveInterval, push.DefaultSaveInterval)
+	c.PullsInterval = cmp.Or(c.PullsInterval, time.Minute)
 	if c.RequestID == nil {
 		c.RequestID = func(context.Context) string { return "" }
 	}
@@ -206,13 +207,6 @@ func (c *Config) setDefaults() {
 	}
 	if c.Timing == nil {
 		c.Timing = func(context.Context, string, time.Duration) {}
-	}
-}
-
-func orDefault[T comparable](field *T, value T) {
-	var zero T
-	if *field == zero {
-		*field = value
 	}
 }
 

@@ -15,6 +15,7 @@ import (
 	"github.com/pontoon-registry/pontoon/cluster/backup"
 	"github.com/pontoon-registry/pontoon/cluster/owner"
 	"github.com/pontoon-registry/pontoon/cluster/pace"
+	"github.com/pontoon-registry/pontoon/cluster/refusal"
 	"github.com/pontoon-registry/pontoon/cluster/replica"
 	"github.com/pontoon-registry/pontoon/meta"
 	"github.com/pontoon-registry/pontoon/meta/health"
@@ -331,7 +332,7 @@ func (s *Standby) View(_ context.Context, read meta.Read, fn func(*meta.View) er
 	}
 	defer v.Close()
 	if read.MinIndex > v.Index() {
-		return unavailable("revision %d has not reached the standby site, which is at %d", read.MinIndex, v.Index())
+		return refusal.Unavailable("revision %d has not reached the standby site, which is at %d", read.MinIndex, v.Index())
 	}
 	return fn(v)
 }
@@ -340,10 +341,11 @@ func (s *Standby) openView() (*meta.View, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.current == nil {
-		return nil, unavailable("the standby site has not loaded the registry's state")
+		return nil, refusal.Unavailable("the standby site has not loaded the registry's state")
 	}
 	if age := time.Since(s.asOf); age > s.maxAge {
-		return nil, unavailable("the standby site is %v behind the primary site, which is more than standby.maxage", age.Round(time.Second))
+		return nil, refusal.Unavailable("the standby site is %v behind the primary site, which is more than standby.maxage",
+			age.Round(time.Second))
 	}
 	if err := s.checkLogin(); err != nil {
 		return nil, err
@@ -362,16 +364,13 @@ func (s *Standby) checkLogin() error {
 	v := s.current.View()
 	defer v.Close()
 	if v.Access().RequiresLogin() {
-		return unavailable("the primary site requires a login, and this standby node does not: copy the section auth, and restart the node")
+		return refusal.Unavailable("the primary site requires a login, and this standby node does not: " +
+			"copy the section auth, and restart the node")
 	}
 	return nil
 }
 
-func unavailable(format string, args ...any) error {
-	return meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_CLUSTER, format, args...)
-}
-
 // Propose implements meta.Ledger. It rejects every command.
 func (s *Standby) Propose(context.Context, *metav1.Command) (*metav1.Result, error) {
-	return nil, unavailable("a standby site cannot record changes")
+	return nil, refusal.Unavailable("a standby site cannot record changes")
 }

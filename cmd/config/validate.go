@@ -3,6 +3,7 @@ package config
 import (
 	"context"
 	"log/slog"
+	"slices"
 	"strings"
 
 	"github.com/pontoon-registry/pontoon/api/metrics"
@@ -118,12 +119,7 @@ func (v *validator) sourceOf(path string) string {
 
 // hasProblem reports whether the key or section already has a problem. Callers use it to suppress follow-up errors.
 func (v *validator) hasProblem(path string) bool {
-	for _, p := range v.keys.problems {
-		if p.Key == path || strings.HasPrefix(p.Key, path+".") {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(v.keys.problems, func(p Problem) bool { return p.Key == path || strings.HasPrefix(p.Key, path+".") })
 }
 
 // oneLine puts the messages of joined errors on one line.

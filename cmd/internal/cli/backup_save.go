@@ -16,6 +16,7 @@ import (
 	"github.com/pontoon-registry/pontoon/blobs"
 	"github.com/pontoon-registry/pontoon/blobs/crypt"
 	"github.com/pontoon-registry/pontoon/cluster/backup"
+	"github.com/pontoon-registry/pontoon/cluster/disk"
 	"github.com/pontoon-registry/pontoon/cmd/verb"
 	"github.com/pontoon-registry/pontoon/meta/units"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
@@ -151,7 +152,7 @@ func (a *app) saveToFile(ctx context.Context, opts snapshotSaveOptions) (err err
 	if err != nil {
 		return errors.Join(err, os.Remove(path))
 	}
-	if err := errors.Join(os.Remove(f.Name()), syncDirectory(filepath.Dir(path))); err != nil {
+	if err := errors.Join(os.Remove(f.Name()), disk.SyncFolder(filepath.Dir(path))); err != nil {
 		return fmt.Errorf("save backup: %w", err)
 	}
 	verb.Warn(a.err, res.GetWarnings())
@@ -229,12 +230,4 @@ func (a *app) discardSnapshot(ctx context.Context, id string) error {
 		return fmt.Errorf("discard backup %s (to retry, run `pontoon backup delete %s`): %w", id, id, err)
 	}
 	return nil
-}
-
-func syncDirectory(path string) error {
-	d, err := os.Open(path)
-	if err != nil {
-		return err
-	}
-	return errors.Join(d.Sync(), d.Close())
 }

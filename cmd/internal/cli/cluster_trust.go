@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"time"
 
@@ -154,12 +155,7 @@ func (r rotation) addTokenNeed(id string, n *adminv1.TokenNeed) {
 }
 
 func containsKey(keys []*adminv1.TrustedKey, id string) bool {
-	for _, k := range keys {
-		if k.GetId() == id {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(keys, func(k *adminv1.TrustedKey) bool { return k.GetId() == id })
 }
 
 // nextRotationStep describes the next safe step of a rotation, which goes through these states:

@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/pontoon-registry/pontoon/cluster/pace"
 	"github.com/pontoon-registry/pontoon/cmd/verb"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 	"github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1/adminv1connect"
@@ -71,10 +72,7 @@ func (a *app) watchEvents(cmd *cobra.Command, req *adminv1.WatchEventsRequest) e
 			warned = lastResponse
 			verb.Say(cmd.ErrOrStderr(), "warning: %v; retrying after %s", err, req.GetAfter())
 		}
-		select {
-		case <-ctx.Done():
-		case <-time.After(time.Second):
-		}
+		pace.Sleep(ctx, time.Second)
 	}
 }
 

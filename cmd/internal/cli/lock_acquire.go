@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/cobra"
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"github.com/pontoon-registry/pontoon/cluster/pace"
 	"github.com/pontoon-registry/pontoon/cmd/internal/proctree"
 	"github.com/pontoon-registry/pontoon/cmd/verb"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
@@ -184,10 +185,8 @@ func keepLock(ctx context.Context, ttl time.Duration, until time.Time, renew fun
 		if err != nil {
 			wait = min(lockPollInterval, ttl/6, time.Until(until))
 		}
-		select {
-		case <-ctx.Done():
+		if !pace.Sleep(ctx, wait) {
 			return nil
-		case <-time.After(wait):
 		}
 		sent := time.Now()
 		if !sent.Before(until) {

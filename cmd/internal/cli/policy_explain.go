@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/pontoon-registry/pontoon/cluster/pace"
 	"github.com/pontoon-registry/pontoon/cmd/verb"
 	"github.com/pontoon-registry/pontoon/meta"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
@@ -71,9 +72,7 @@ func (a *app) waitForEvaluation(
 		if res.GetStanding() != rulePending || !time.Now().Before(end) {
 			return res, err
 		}
-		select {
-		case <-time.After(explainPollInterval):
-		case <-ctx.Done():
+		if !pace.Sleep(ctx, explainPollInterval) {
 			return nil, context.Cause(ctx)
 		}
 	}

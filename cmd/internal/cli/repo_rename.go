@@ -11,6 +11,7 @@ import (
 	"connectrpc.com/connect"
 	"github.com/spf13/cobra"
 
+	"github.com/pontoon-registry/pontoon/cluster/pace"
 	"github.com/pontoon-registry/pontoon/cmd/verb"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 	"github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1/adminv1connect"
@@ -109,10 +110,8 @@ func (a *app) waitForRename(ctx context.Context, from string, id uint64) (*admin
 		default:
 			line.count("manifests and tags", r.GetCopied(), r.GetTotal(), formatDecimal)
 		}
-		select {
-		case <-ctx.Done():
+		if !pace.Sleep(ctx, renamePollInterval) {
 			return nil, context.Cause(ctx)
-		case <-time.After(renamePollInterval):
 		}
 	}
 }

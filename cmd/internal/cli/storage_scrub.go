@@ -11,6 +11,7 @@ import (
 	"connectrpc.com/connect"
 	"github.com/spf13/cobra"
 
+	"github.com/pontoon-registry/pontoon/cluster/pace"
 	"github.com/pontoon-registry/pontoon/cmd/verb"
 	"github.com/pontoon-registry/pontoon/meta/units"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
@@ -109,9 +110,7 @@ func (a *app) waitForScrub(ctx context.Context, index uint64) (*adminv1.ScrubSta
 				verb.Say(a.err, "%s", text)
 			}
 		}
-		select {
-		case <-time.After(scrubPollInterval):
-		case <-ctx.Done():
+		if !pace.Sleep(ctx, scrubPollInterval) {
 			return nil, context.Cause(ctx)
 		}
 	}

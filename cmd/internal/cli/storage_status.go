@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/pontoon-registry/pontoon/api/words"
+	"github.com/pontoon-registry/pontoon/cluster/pace"
 	"github.com/pontoon-registry/pontoon/cmd/verb"
 	"github.com/pontoon-registry/pontoon/meta/units"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
@@ -76,9 +77,7 @@ func (a *app) waitForReplica(
 		if compared && isReplicated(res, index) {
 			return res, nil
 		}
-		select {
-		case <-time.After(replicaPollInterval):
-		case <-waitCtx.Done():
+		if !pace.Sleep(waitCtx, replicaPollInterval) {
 			err := errors.Join(fmt.Errorf("the replica has not caught up within %v, or has a problem", timeout), compareErr)
 			return res, cmp.Or(context.Cause(ctx), error(connect.NewError(connect.CodeDeadlineExceeded, err)))
 		}

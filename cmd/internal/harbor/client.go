@@ -180,7 +180,6 @@ type Settings struct {
 	LDAPAdminGroupDN Setting[string] `json:"ldap_group_admin_dn"`
 	OIDCAdminGroup   Setting[string] `json:"oidc_admin_group"`
 	OIDCEndpoint     Setting[string] `json:"oidc_endpoint"`
-	OIDCUserClaim    Setting[string] `json:"oidc_user_claim"`
 	OIDCGroupFilter  Setting[string] `json:"oidc_group_filter"`
 	ProjectCreation  Setting[string] `json:"project_creation_restriction"`
 	ReadOnly         Setting[bool]   `json:"read_only"`

@@ -88,10 +88,6 @@ type probedArchive struct {
 var errNoConditionalWrites = errors.New("the backup location does not support conditional writes, " +
 	"so only the owner of the layer store may write to it")
 
-func withWriteProbe(archive blobs.Archive, owns func(context.Context) error, log *slog.Logger) blobs.Archive {
-	return &probedArchive{Archive: archive, owns: owns, log: log}
-}
-
 // Put implements blobs.Archive.
 func (p *probedArchive) Put(ctx context.Context, name string, body []byte) error {
 	overwrites, err := p.ensureAccepted(ctx, name)

@@ -6,7 +6,7 @@ import (
 	"crypto/rand"
 	"crypto/sha256"
 	"errors"
-	stdflag "flag" // flag is the config's
+	stdflag "flag"
 	"fmt"
 	"log/slog"
 	"net/http"
@@ -339,7 +339,11 @@ func (w *bucketCluster) checkGC(guarded bool) {
 // checkBackups checks that a backup is written and then replaced by the next, or rejected unless guardable is set.
 func (w *bucketCluster) checkBackups(guardable bool) {
 	w.t.Helper()
-	archive := withWriteProbe(blobs.RetryArchive(w.s.Archive(), new(blobstest.Watch)), func(ctx context.Context) error { return w.mark.Raise(ctx, 0) }, w.logger())
+	archive := &probedArchive{
+		Archive: blobs.RetryArchive(w.s.Archive(), new(blobstest.Watch)),
+		owns:    func(ctx context.Context) error { return w.mark.Raise(ctx, 0) },
+		log:     w.logger(),
+	}
 	k, err := backup.New(backup.Config{Ledger: w.solo, Archive: archive, Owns: func(context.Context) error { return nil }, Schedule: "@every 1h", Keep: 1,
 		Release: "test", Logger: w.logger(), Metrics: metrics.New(), Now: w.now})
 	if err != nil {
@@ -388,7 +392,11 @@ func (h overwritingArchive) Put(ctx context.Context, name string, body []byte) e
 func TestArchiveWithoutConditionalWritesIsRejectedOnlyForNewCluster(t *testing.T) {
 	place := mem.New(0).Archive()
 	log := &syncedText{}
-	p := withWriteProbe(overwritingArchive{place}, func(context.Context) error { return owner.ErrNotOwner }, slog.New(slog.NewTextHandler(log, nil)))
+	p := &probedArchive{
+		Archive: overwritingArchive{place},
+		owns:    func(context.Context) error { return owner.ErrNotOwner },
+		log:     slog.New(slog.NewTextHandler(log, nil)),
+	}
 	const name = "pontoon-backup/one/a"
 	if err := p.Put(t.Context(), name, []byte("x")); !errors.Is(err, errNoConditionalWrites) {
 		t.Errorf("a new cluster: %v", err)

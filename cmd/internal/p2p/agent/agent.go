@@ -188,7 +188,7 @@ func (a *Agent) serve(ctx context.Context, l net.Listener, conf *tls.Config, han
 // briefly.
 func (a *Agent) awaitCache(ctx context.Context) {
 	for began := time.Now(); !a.cache.Loaded() && time.Since(began) < cacheLoadTimeout && ctx.Err() == nil; {
-		sleep(ctx, 10*time.Millisecond, nil)
+		Sleep(ctx, 10*time.Millisecond, nil)
 	}
 }
 

@@ -90,7 +90,7 @@ func (t *transfer) announceUntilDone(ctx context.Context) {
 		if err == nil {
 			failures = 0
 			t.apply(res)
-			sleep(ctx, max(time.Duration(res.GetIntervalMillis())*time.Millisecond, announceRetry), t.announceNow)
+			Sleep(ctx, max(time.Duration(res.GetIntervalMillis())*time.Millisecond, announceRetry), t.announceNow)
 			continue
 		}
 		if ctx.Err() != nil {
@@ -99,7 +99,7 @@ func (t *transfer) announceUntilDone(ctx context.Context) {
 		t.a.locked(func() { t.a.stats.TrackerFailures++ })
 		failures++
 		if failures < announceAttempts && time.Since(last) < announceTimeout {
-			sleep(ctx, announceRetry, nil)
+			Sleep(ctx, announceRetry, nil)
 			continue
 		}
 		if failures <= announceAttempts {
@@ -108,7 +108,7 @@ func (t *transfer) announceUntilDone(ctx context.Context) {
 		for i := range t.stripes {
 			t.stripes[i].assign(&source{}, false)
 		}
-		sleep(ctx, announceTimeout, t.announceNow)
+		Sleep(ctx, announceTimeout, t.announceNow)
 	}
 }
 

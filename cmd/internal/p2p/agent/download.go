@@ -91,7 +91,7 @@ func (t *transfer) download(ctx context.Context, index int) error {
 			if failingSince.IsZero() {
 				failingSince = time.Now()
 			} else {
-				sleep(ctx, registryRetry, nil)
+				Sleep(ctx, registryRetry, nil)
 			}
 		}
 		s.locked(func() {

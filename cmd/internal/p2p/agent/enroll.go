@@ -51,14 +51,14 @@ func (a *Agent) stayEnrolled(ctx context.Context) {
 			if last := a.enrollError.Swap(&err); last == nil || (*last).Error() != err.Error() {
 				a.cfg.Log.WarnContext(ctx, "cannot enroll at the registry; retrying", "error", err)
 			}
-			sleep(ctx, delay/2+rand.N(delay/2), nil)
+			Sleep(ctx, delay/2+rand.N(delay/2), nil)
 			delay = min(2*delay, maxEnrollDelay)
 			continue
 		}
 		delay = minEnrollDelay
 		a.enrollError.Store(nil)
-		sleep(ctx, maxEnrollDelay, nil)
-		sleep(ctx, grant.CredentialLifetime/3+rand.N(grant.CredentialLifetime/6), a.reenroll)
+		Sleep(ctx, maxEnrollDelay, nil)
+		Sleep(ctx, grant.CredentialLifetime/3+rand.N(grant.CredentialLifetime/6), a.reenroll)
 	}
 }
 
@@ -151,8 +151,8 @@ func (f clientFunc) Do(r *http.Request) (*http.Response, error) {
 	return f(r)
 }
 
-// sleep waits until d has passed, ctx is done, or wake has a value or is closed.
-func sleep(ctx context.Context, d time.Duration, wake <-chan struct{}) {
+// Sleep waits until d has passed, ctx is done, or wake has a value or is closed.
+func Sleep(ctx context.Context, d time.Duration, wake <-chan struct{}) {
 	select {
 	case <-time.After(d):
 	case <-wake:

@@ -134,7 +134,7 @@ func (a *Agent) Preheat(ctx context.Context, ticket string, progress func(bytes 
 	if err != nil {
 		return err
 	}
-	for began := time.Now(); time.Since(began) < fillTimeout && ctx.Err() == nil; sleep(ctx, 50*time.Millisecond, nil) {
+	for began := time.Now(); time.Since(began) < fillTimeout && ctx.Err() == nil; Sleep(ctx, 50*time.Millisecond, nil) {
 		if _, complete := a.cache.Has(layer.Digest); complete {
 			return nil
 		}

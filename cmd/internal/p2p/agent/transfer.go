@@ -109,7 +109,7 @@ func (a *Agent) awaitTurn(ctx context.Context, layer grant.Layer) (*transfer, er
 		}
 		freed := a.freed
 		a.mu.Unlock()
-		sleep(ctx, firstByteTimeout, freed)
+		Sleep(ctx, firstByteTimeout, freed)
 		a.mu.Lock()
 	}
 }

@@ -28,6 +28,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/pontoon-registry/pontoon/api/oci"
+	"github.com/pontoon-registry/pontoon/cluster/refusal"
 	"github.com/pontoon-registry/pontoon/cmd/internal/p2p/grant"
 	"github.com/pontoon-registry/pontoon/cmd/internal/selector"
 	"github.com/pontoon-registry/pontoon/meta"
@@ -112,9 +113,9 @@ func (f *Fleet) retry(ctx context.Context, call func() error) error {
 		case err == nil:
 			return nil
 		case status.Code(err) == codes.Unimplemented:
-			return unavailable("the leader does not accept agents: set agents.enabled on all nodes")
+			return refusal.Unavailable("the leader does not accept agents: set agents.enabled on all nodes")
 		case status.Code(err) == codes.ResourceExhausted, time.Now().After(deadline):
-			return unavailable("call the leader: %s", status.Convert(err).Message())
+			return refusal.Unavailable("call the leader: %s", status.Convert(err).Message())
 		}
 		if err := f.sleep(ctx, syncInterval); err != nil {
 			return err
@@ -128,14 +129,10 @@ func (f *Fleet) sleep(ctx context.Context, d time.Duration) error {
 	case <-time.After(d):
 		return nil
 	case <-f.cfg.Draining:
-		return unavailable("this node is shutting down: try again")
+		return refusal.Unavailable("this node is shutting down: try again")
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
-}
-
-func unavailable(format string, args ...any) error {
-	return meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_CLUSTER, format, args...)
 }
 
 // List returns a page of agents. After a change of leader, it waits until the roster is complete.

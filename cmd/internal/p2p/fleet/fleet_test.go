@@ -18,6 +18,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/pontoon-registry/pontoon/api/oci"
+	"github.com/pontoon-registry/pontoon/cmd/internal/p2p/agent"
 	"github.com/pontoon-registry/pontoon/cmd/internal/p2p/grant"
 	"github.com/pontoon-registry/pontoon/meta"
 	"github.com/pontoon-registry/pontoon/meta/policy"
@@ -117,7 +118,7 @@ func (s *simulation) startAgent(id, name string, status *adminv1.AgentStatus, do
 				download(task)
 			}
 			if len(tasks) > 0 {
-				wait(ctx, 2*time.Second, nil)
+				agent.Sleep(ctx, 2*time.Second, nil)
 			}
 		}
 	})

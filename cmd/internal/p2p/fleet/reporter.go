@@ -69,13 +69,13 @@ func RunReporter(ctx context.Context, cfg ReporterConfig) {
 				cfg.Log.WarnContext(ctx, "cannot report to the registry; retrying", "error", err)
 				warned = true
 			}
-			wait(ctx, delay/2+rand.N(delay/2), nil)
+			agent.Sleep(ctx, delay/2+rand.N(delay/2), nil)
 			delay = min(2*delay, maxReportDelay)
 			continue
 		}
 		delay, warned = minReportDelay, false
 		if r.updateTasks(ctx, req.GetTasks(), res.GetTasks()) {
-			wait(ctx, progressInterval, r.taskFinished)
+			agent.Sleep(ctx, progressInterval, r.taskFinished)
 		}
 	}
 }
@@ -136,7 +136,7 @@ func (r *reporter) runTask(ctx context.Context, t *agentv1.Task, ticket string) 
 	if err != nil && ctx.Err() == nil {
 		r.Log.WarnContext(ctx, "cannot preheat a layer", "digest", t.GetDigest(), "error", err)
 		if !permanent {
-			wait(ctx, taskRetryDelay, nil)
+			agent.Sleep(ctx, taskRetryDelay, nil)
 		}
 	}
 	r.mu.Lock()
@@ -159,13 +159,4 @@ func findTask(tasks []*agentv1.Task, preheat, digest string) *agentv1.Task {
 		}
 	}
 	return nil
-}
-
-// wait returns when d has passed, ctx is done, or wake has a value.
-func wait(ctx context.Context, d time.Duration, wake <-chan struct{}) {
-	select {
-	case <-time.After(d):
-	case <-wake:
-	case <-ctx.Done():
-	}
 }

@@ -14,6 +14,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/pontoon-registry/pontoon/api/metrics"
+	"github.com/pontoon-registry/pontoon/cmd/internal/p2p/agent"
 	"github.com/pontoon-registry/pontoon/cmd/internal/p2p/grant"
 	"github.com/pontoon-registry/pontoon/cmd/internal/selector"
 	"github.com/pontoon-registry/pontoon/meta/health"
@@ -88,7 +89,7 @@ func (f *Fleet) Lead(ctx context.Context) error {
 	f.roster.reset(map[string]*host{})
 	defer f.roster.reset(nil)
 	for ctx.Err() == nil {
-		wait(ctx, time.Second, nil)
+		agent.Sleep(ctx, time.Second, nil)
 		f.roster.expire()
 		health.Done(ctx, nil, time.Now().Add(time.Second))
 	}
