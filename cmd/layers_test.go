@@ -158,6 +158,7 @@ var allowedImports = map[string][]string{
 	"meta/replaytest":                            {"meta/internal/applyhook"},
 	"cmd/internal/testsupport/producttest":       {},
 	"cmd/internal/testsupport/memnet":            {},
+	"cmd/internal/harbor/compattest":             {},
 	"cmd/internal/testsupport/producttest/site":  {"api", "api/*", "cluster", "cluster/*", "cmd/*", "proto/*"},
 	"cmd/internal/testsupport/producttest/model": {},
 }
@@ -243,7 +244,8 @@ var allowedTestImports = map[string][]string{
 	"blobs/cache":                    {"blobs/blobstest", "blobs/mem", "meta/healthtest"},
 	"cluster/census":                 {"meta/healthtest"},
 
-	"cmd/internal/harbor/harborcompat": {"cluster/signtest", "cmd/internal/testsupport/producttest/site"},
+	"cmd/internal/harbor/harborcompat": {"cluster/signtest"},
+	"cmd/internal/harbor/compattest":   {"cluster/signtest", "cmd/internal/testsupport/producttest/site"},
 }
 
 // deterministic lists the packages whose results must be identical on every node. They may not import the packages in

@@ -1,4 +1,4 @@
-package harborcompat_test
+package compattest
 
 import (
 	"encoding/json"
