@@ -43,7 +43,7 @@ type clientConfig struct {
 
 // stack is a driver with its decorators.
 type stack struct {
-	// Blobs has the shared decorators. Jobs use it, because they must see the store as it is.
+	// Blobs has the shared decorators. Jobs such as the scrub use it, because they must see the store as it is.
 	Blobs      blobs.Store
 	forClients func(clientConfig) blobs.Store
 	// alive returns nil unless the circuit breaker is open.

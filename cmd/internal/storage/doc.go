@@ -12,7 +12,7 @@
 //     Wrap errors with %w. To see uploaded bytes, also wrap the result of Writer. A wrapper around the result of Open
 //     should implement blobs.FileSender, or pulls from a directory can no longer use sendfile.
 //  2. Add one line to decorate in decorators.go. Its first half applies to all calls to all stores, and its second half only to
-//     a member's calls for clients to the cluster's own stores. Later lines wrap earlier lines. Instead of the second half, a standby
+//     a member's clients, scans and indexing in its own stores. Later lines wrap earlier lines. Instead of the second half, a standby
 //     has [Set.ForStandbyClients] in the same file, and an imported store has only the fallback to the replica in [Member.Source].
 //  3. If it needs a setting, add a field to stackConfig. store.go fills that in for the cluster's stores, and legacy.go for
 //     imported stores. Settings are declared in cmd/config.
