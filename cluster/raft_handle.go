@@ -33,10 +33,7 @@ func newRaftHandle() *raftHandle {
 
 func (h *raftHandle) set(r *raft.Raft) {
 	h.running.Store(r)
-	select {
-	case h.replaced <- struct{}{}:
-	default: // a signal is already pending
-	}
+	pace.Signal(h.replaced)
 }
 
 // apply calls Apply on the current Raft instance. The caller must call Error on the future, because Raft cannot be

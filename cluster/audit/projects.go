@@ -137,10 +137,7 @@ func (t *Trail) HadRepositories(ctx context.Context, project string, since time.
 		if err != nil || used || (searched && !more) {
 			return used, err
 		}
-		select {
-		case t.projects.wake <- struct{}{}:
-		default:
-		}
+		pace.Signal(t.projects.wake)
 		if !pace.Sleep(ctx, projectsPoll) {
 			return false, meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_NODE,
 				"this node is still collecting the names of former projects from the audit log: try again in a minute")

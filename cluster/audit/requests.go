@@ -107,10 +107,7 @@ func (q *queue) add(stream string, e journal.Entry) {
 		return
 	}
 	b.entries, b.bytes = append(b.entries, e), b.bytes+len(e.Object)
-	select {
-	case q.wake <- struct{}{}:
-	default:
-	}
+	pace.Signal(q.wake)
 }
 
 func (k rateKey) burst() uint64 {

@@ -28,6 +28,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/memberlist"
+
+	"github.com/pontoon-registry/pontoon/cluster/pace"
 )
 
 // Gossip is this node's membership in the gossip pool. Its information about peers is self-reported, and is used only to
@@ -350,10 +352,7 @@ func (g *Gossip) updatePeer(n *memberlist.Node, alive bool) {
 	}
 	delete(g.overrides, n.Name)
 	g.mu.Unlock()
-	select {
-	case g.changed <- struct{}{}:
-	default: // a signal is already pending
-	}
+	pace.Signal(g.changed)
 }
 
 // delegate receives memberlist's callbacks. Some run under memberlist's lock, so it must never call memberlist.

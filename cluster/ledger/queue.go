@@ -9,6 +9,7 @@ import (
 
 	"go.opentelemetry.io/otel/trace"
 
+	"github.com/pontoon-registry/pontoon/cluster/pace"
 	"github.com/pontoon-registry/pontoon/cluster/refusal"
 	"github.com/pontoon-registry/pontoon/meta"
 	clusterv1 "github.com/pontoon-registry/pontoon/proto/pontoon/cluster/v1"
@@ -80,7 +81,7 @@ func (q *queue) put(c *call) error {
 	}
 	q.calls = append(q.calls, c)
 	q.bytes += len(c.command)
-	q.signal()
+	pace.Signal(q.wake)
 	return nil
 }
 
@@ -89,13 +90,6 @@ func (q *queue) size() int64 {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	return int64(q.bytes)
-}
-
-func (q *queue) signal() {
-	select {
-	case q.wake <- struct{}{}:
-	default:
-	}
 }
 
 // take waits for calls and returns the next batch. It returns the context's error if ctx ends while the queue is empty.
@@ -127,7 +121,7 @@ func (q *queue) popBatch() []*call {
 	batch := q.calls[:n:n]
 	q.calls, q.bytes = q.calls[n:], q.bytes-size
 	if len(q.calls) > 0 {
-		q.signal()
+		pace.Signal(q.wake)
 	} else {
 		q.calls = nil // release the backing array
 	}

@@ -199,10 +199,7 @@ func (r *reader) join() (b *readBatch, shared bool) {
 	}
 	r.mu.Unlock()
 	if position == 1 {
-		select {
-		case r.wake <- struct{}{}:
-		default:
-		}
+		pace.Signal(r.wake)
 	}
 	return b, position >= sharedTimerFrom
 }

@@ -184,10 +184,7 @@ func (c *sender) activate(v *meta.View, row *metav1.Webhook, recent eventSummary
 	if c.updated != row.GetUpdated() { // the probe and the failure belong to the previous receiver
 		c.updated, c.progress.Accepted, c.progress.Failure, c.progress.Failing = row.GetUpdated(), nil, "", 0
 		c.unreported = reportAfter // store the cursor, or the next leader would apply the new filters to skipped events
-		select {
-		case c.wake <- struct{}{}:
-		default:
-		}
+		pace.Signal(c.wake)
 	}
 	c.progress.Hindrance = ""
 	if targetErr != nil { // its filters are unknown on this node, so any event counts as waiting

@@ -39,3 +39,11 @@ func Sleep(ctx context.Context, d time.Duration) bool {
 		return false
 	}
 }
+
+// Signal wakes the goroutine that receives from c. It never blocks: if the buffer is full, a signal is already pending.
+func Signal(c chan<- struct{}) {
+	select {
+	case c <- struct{}{}:
+	default:
+	}
+}

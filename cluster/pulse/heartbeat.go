@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/pontoon-registry/pontoon/cluster/pace"
 )
 
 const (
@@ -137,10 +139,7 @@ func (h *heartbeater) recordResult(began time.Time, response raft.AppendEntriesR
 	h.inflight--
 	h.last = heartbeatResult{response, err}
 	if err != nil {
-		select {
-		case h.failed <- struct{}{}:
-		default: // a signal is already pending
-		}
+		pace.Signal(h.failed)
 		// An immediate failure, as during a restart, does not predict delays after the peer has returned.
 		h.requestFastHeartbeats(maxTimeoutFactor * h.pulse.cfg.Timeout)
 		if now.Sub(began) >= h.pulse.cfg.Timeout {

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/pontoon-registry/pontoon/cluster/pace"
 )
 
 // maxTimeoutFactor limits the adaptive timeout, as a multiple of Config.Timeout.
@@ -234,7 +236,7 @@ func (p *Pulse) enableFastHeartbeats(d time.Duration) {
 	defer p.mu.Unlock()
 	if time.Until(p.fastUntil) <= d/2 {
 		p.fastUntil = time.Now().Add(d)
-		p.wakeRun()
+		pace.Signal(p.wake)
 	}
 }
 
@@ -266,17 +268,9 @@ func (p *Pulse) probeLeader(ctx context.Context) {
 		p.probing = false
 		if gone && p.lastContact.Equal(lastContact) {
 			p.leaderSuspected = true
-			p.wakeRun()
+			pace.Signal(p.wake)
 		}
 	})
-}
-
-// wakeRun makes Run adjust the timeouts now.
-func (p *Pulse) wakeRun() {
-	select {
-	case p.wake <- struct{}{}:
-	default:
-	}
 }
 
 // contactMargin is how much later Raft may record the last contact than this package does.

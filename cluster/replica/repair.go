@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/pontoon-registry/pontoon/blobs/paced"
+	"github.com/pontoon-registry/pontoon/cluster/pace"
 	"github.com/pontoon-registry/pontoon/meta"
 	"github.com/pontoon-registry/pontoon/meta/health"
 )
@@ -59,10 +60,7 @@ func (d *damagedKeys) add(l damagedLayer) {
 		delete(d.layers, key)
 	}
 	d.layers[l.Key] = l
-	select {
-	case d.wake <- struct{}{}:
-	default:
-	}
+	pace.Signal(d.wake)
 }
 
 func (d *damagedKeys) remove(key string) {

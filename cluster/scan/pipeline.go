@@ -86,13 +86,6 @@ func newPipeline(c *Config, s Scanner, d driver) *pipeline {
 	}
 }
 
-func signal(c chan<- struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
-}
-
 func (p *pipeline) covers(repository string) bool {
 	return len(p.Repositories) == 0 || policy.Covers(p.Repositories, repository)
 }
@@ -189,7 +182,7 @@ func (p *pipeline) updateHealth(info scannerInfo, err error) {
 	}
 	p.health.Store(&current)
 	if err == nil && (previous == nil || previous.downReason != "" || current.database.After(previous.database)) {
-		signal(p.sweepNow)
+		pace.Signal(p.sweepNow)
 	}
 	p.queue.Wake()
 }

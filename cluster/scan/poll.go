@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/pontoon-registry/pontoon/cluster/internal/job"
+	"github.com/pontoon-registry/pontoon/cluster/pace"
 	"github.com/pontoon-registry/pontoon/meta"
 	"github.com/pontoon-registry/pontoon/meta/health"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
@@ -27,7 +28,7 @@ func (t *term) poll(ctx context.Context) error {
 		if !t.isolated && v.IsolatesAttachments() { // an upgrade was finalized
 			t.isolated = true
 			for _, p := range t.pipelines {
-				signal(p.sweepNow)
+				pace.Signal(p.sweepNow)
 			}
 		}
 		return t.queueWanted(v)
@@ -80,7 +81,7 @@ func (t *term) queueEvents(v *meta.View) (more bool, err error) {
 	}
 	if gap != nil {
 		for _, p := range t.pipelines {
-			signal(p.sweepNow)
+			pace.Signal(p.sweepNow)
 		}
 	}
 	var eventErr error
@@ -96,7 +97,7 @@ func (t *term) queueEvent(v *meta.View, e *metav1.Event) error {
 	switch e.GetAction() {
 	case metav1.Action_ACTION_RENAME_REPOSITORY: // other scanners may apply, and queued scans have the old name
 		for _, p := range t.pipelines {
-			signal(p.sweepNow)
+			pace.Signal(p.sweepNow)
 		}
 	case metav1.Action_ACTION_DELETE_MANIFEST:
 		for _, p := range t.pipelines {
@@ -141,7 +142,7 @@ func (t *term) queueImage(v *meta.View, repository string, image meta.Digest) er
 func (p *pipeline) queuePushed(items ...workItem) {
 	for _, item := range items {
 		if p.covers(item.repository) && !p.queue.Add(item, priorityPushed) {
-			signal(p.sweepNow)
+			pace.Signal(p.sweepNow)
 		}
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/pontoon-registry/pontoon/cluster/internal/job"
+	"github.com/pontoon-registry/pontoon/cluster/pace"
 	"github.com/pontoon-registry/pontoon/meta"
 	"github.com/pontoon-registry/pontoon/meta/health"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
@@ -148,7 +149,7 @@ func (p *pipeline) process(ctx context.Context, item workItem, priority job.Prio
 	}
 	p.Log.Warn("a scan has failed",
 		"scanner", p.Name, "repository", item.repository, "digest", item.digest.String(), "error", report.GetTrouble())
-	signal(p.checkNow)
+	pace.Signal(p.checkNow)
 	p.queue.Schedule(item, time.Now().Add(retryDelay))
 	if err := p.write(ctx, item, report, nil); err != nil {
 		return err

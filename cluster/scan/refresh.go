@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/pontoon-registry/pontoon/cluster/internal/job"
+	"github.com/pontoon-registry/pontoon/cluster/pace"
 )
 
 // Harbor's adapter for Trivy downloads a database only during a scan, and images are scanned again only after the database has
@@ -66,6 +67,6 @@ func (p *pipeline) refreshDatabase() {
 		p.queue.Add(r.forced, priorityRescan) // if the queue is full, other scans update the database
 	case r.pause > 0: // the last sample was deleted or has failed, so a sweep looks for another
 		r.pause = 0
-		signal(p.sweepNow)
+		pace.Signal(p.sweepNow)
 	}
 }

@@ -43,10 +43,7 @@ func (s *Standby) ReportUnserved(store, key string) {
 		return
 	}
 	s.unserved[key] = l
-	select {
-	case s.unservedAdded <- struct{}{}:
-	default:
-	}
+	pace.Signal(s.unservedAdded)
 }
 
 // findLayer returns the layer that is stored under a key, if the standby serves it. Status reports an unreadable state.

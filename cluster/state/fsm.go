@@ -7,6 +7,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/pontoon-registry/pontoon/cluster/pace"
 	"github.com/pontoon-registry/pontoon/meta"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
@@ -45,10 +46,7 @@ type Applier interface {
 // ApplyBatch applies entries and returns a []*metav1.Result for each, or an error if the node is stopping after a
 // failure.
 func (f *FSM) ApplyBatch(logs []*raft.Log) []any {
-	select {
-	case f.applying <- struct{}{}:
-	default: // a signal is already pending
-	}
+	pace.Signal(f.applying)
 	responses := make([]any, len(logs))
 	if err := f.apply(logs, responses); err != nil {
 		if f.broken.CompareAndSwap(nil, &err) {

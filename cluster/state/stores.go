@@ -29,6 +29,7 @@ import (
 	"sync"
 
 	"github.com/pontoon-registry/pontoon/cluster/disk"
+	"github.com/pontoon-registry/pontoon/cluster/pace"
 	"github.com/pontoon-registry/pontoon/meta/kv"
 )
 
@@ -208,10 +209,7 @@ func (s *Stores) Move(path string, store *kv.Store) (retired func()) {
 		s.mu.Lock()
 		o.released = true
 		s.mu.Unlock()
-		select {
-		case s.released <- struct{}{}:
-		default:
-		}
+		pace.Signal(s.released)
 	}
 }
 

@@ -8,6 +8,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/pontoon-registry/pontoon/cluster/pace"
 	raftv1 "github.com/pontoon-registry/pontoon/proto/pontoon/raft/v1"
 )
 
@@ -79,10 +80,7 @@ func (f *followers) recordAppend(id raft.ServerID, r *raft.AppendEntriesRequest)
 	f.all[id] = Follower{Log: max(at.Log, matchIndex), Commit: max(at.Commit, min(r.LeaderCommitIndex, matchIndex))}
 	f.stored[string(id)] = max(f.stored[string(id)], f.all[id].Commit)
 	if matchIndex > at.Log {
-		select {
-		case f.acked <- struct{}{}:
-		default: // a signal is already pending
-		}
+		pace.Signal(f.acked)
 	}
 }
 

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"golang.org/x/sync/errgroup"
+
+	"github.com/pontoon-registry/pontoon/cluster/pace"
 )
 
 // Trust can change while connections are open: a secret or CA is removed, a certificate expires, or the name that a node
@@ -131,10 +133,7 @@ func (h *Host) Standing() []Standing {
 
 // Recheck schedules verification of all open connections. Call it when the Credentials have changed.
 func (h *Host) Recheck() {
-	select {
-	case h.recheck <- struct{}{}:
-	default: // a signal is already pending
-	}
+	pace.Signal(h.recheck)
 }
 
 // runRechecks verifies the connections after each Recheck and every RecheckEvery, until ctx is canceled.

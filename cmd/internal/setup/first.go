@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/pontoon-registry/pontoon/api/auth"
+	"github.com/pontoon-registry/pontoon/api/suggest"
 	"github.com/pontoon-registry/pontoon/cmd/config"
 	"github.com/pontoon-registry/pontoon/meta/policy"
 )
@@ -73,7 +74,7 @@ func (p *Plan) FirstNode(ctx context.Context, r *Report, host config.Host) (_ *N
 func (p *Plan) stepsAfterStart() []step {
 	joinStep := step{"On each other host, install Pontoon, run this command and paste one of the tokens", []string{"pontoon cluster join"}}
 	if !p.usesSystemConfig() {
-		joinStep.Commands[0] += " --dir " + shellWord(p.Dir)
+		joinStep.Commands[0] += " --dir " + suggest.ShellWord(p.Dir)
 	}
 	if mounts := strings.Join(p.Mounts(), " and "); mounts != "" {
 		joinStep.Text = "All hosts must mount " + mounts + ", and have the same uid for the node's user. " + joinStep.Text
@@ -82,7 +83,7 @@ func (p *Plan) stepsAfterStart() []step {
 	if p.Balancer == HAProxy {
 		steps = append(steps, step{
 			"On " + strings.Join(p.From, ", ") + ", install and start HAProxy. Another host needs copies of haproxy.cfg and " + haproxyUnit,
-			[]string{"systemctl enable --now " + shellWord(p.Path(haproxyUnit))},
+			[]string{"systemctl enable --now " + suggest.ShellWord(p.Path(haproxyUnit))},
 		})
 	} else if b, ok := balancers()[p.Balancer]; ok {
 		steps = append(steps, p.balancerSteps(b)...)

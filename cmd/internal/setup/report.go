@@ -5,10 +5,10 @@ import (
 	"fmt"
 	"io"
 	"net"
-	"regexp"
 	"strconv"
 	"strings"
 
+	"github.com/pontoon-registry/pontoon/api/suggest"
 	"github.com/pontoon-registry/pontoon/cmd/config"
 )
 
@@ -79,8 +79,8 @@ func (p *Plan) registry() string {
 // copyCommand returns a shell command that copies files to another host. It keeps group and mode, and never replaces a
 // file.
 func (p *Plan) copyCommand(names string) string {
-	dir := shellWord(p.Dir)
-	return fmt.Sprintf("tar -cC %s %s | ssh root@HOST %s", dir, names, shellWord("mkdir -p "+dir+" && tar -xkC "+dir))
+	dir := suggest.ShellWord(p.Dir)
+	return fmt.Sprintf("tar -cC %s %s | ssh root@HOST %s", dir, names, suggest.ShellWord("mkdir -p "+dir+" && tar -xkC "+dir))
 }
 
 // usesSystemConfig reports whether the configuration is at the path that the systemd unit and the commands use by
@@ -99,7 +99,7 @@ func (p *Plan) startStep(names string, groupReadable bool) step {
 				". If you run the node with systemd, copy " +
 				p.Path(mountFile) + " into /etc/systemd/system/UNIT.service.d. " + s.Text
 		}
-		s.Commands = []string{"pontoon serve " + shellWord(p.Path(configFile))}
+		s.Commands = []string{"pontoon serve " + suggest.ShellWord(p.Path(configFile))}
 		return s
 	}
 	if !groupReadable {
@@ -108,7 +108,7 @@ func (p *Plan) startStep(names string, groupReadable bool) step {
 	if mounts != "" {
 		s.Text = "The user pontoon needs the same uid on all hosts. " + s.Text
 		for _, mount := range p.Mounts() {
-			s.Commands = append(s.Commands, "chown pontoon: "+shellWord(mount))
+			s.Commands = append(s.Commands, "chown pontoon: "+suggest.ShellWord(mount))
 		}
 		s.Commands = append(s.Commands,
 			"install -D -m 0644 -t /etc/systemd/system/pontoon.service.d "+p.Path(mountFile)+" && systemctl daemon-reload")
@@ -121,7 +121,7 @@ func (p *Plan) configFlag() string {
 	if p.usesSystemConfig() {
 		return ""
 	}
-	return " --config " + shellWord(p.Path(configFile))
+	return " --config " + suggest.ShellWord(p.Path(configFile))
 }
 
 func (p *Plan) redirectStep() step {
@@ -145,7 +145,7 @@ func (p *Plan) consoleSteps() []step {
 		{
 			"On a node, make " + p.User + " the first admin, which the console's robot account and cluster pages require. " +
 				"Other users then need an access rule",
-			[]string{"echo " + shellWord(rules) + " | pontoon access apply - --yes --remove-rule initial" + p.configFlag()},
+			[]string{"echo " + suggest.ShellWord(rules) + " | pontoon access apply - --yes --remove-rule initial" + p.configFlag()},
 		},
 		{visit, []string{}},
 	}
@@ -186,18 +186,18 @@ func (p *Plan) balancerSteps(b balancer) []step {
 		{"Install " + b.unit + " on " + strings.Join(p.From, ", ") + ". Copy its files to every other load balancer HOST",
 			[]string{p.copyCommand(names)}},
 		{"On each load balancer host, replace the configuration",
-			[]string{fmt.Sprintf("cp -b %s %s && systemctl restart %s", shellWord(p.Path(b.file)), b.installPath, b.unit)}},
+			[]string{fmt.Sprintf("cp -b %s %s && systemctl restart %s", suggest.ShellWord(p.Path(b.file)), b.installPath, b.unit)}},
 	}
 }
 
 func (p *Plan) clientStep() step {
-	login := "docker login -u " + shellWord(cmp.Or(p.User, "USER")) + " " + shellWord(p.registry())
+	login := "docker login -u " + suggest.ShellWord(cmp.Or(p.User, "USER")) + " " + suggest.ShellWord(p.registry())
 	if p.CertificateFile != "" {
 		return step{"On a client, log in", []string{login}}
 	}
 	return step{
 		"Copy " + p.Path(authorityFile) + " to each client. Make docker, podman and skopeo trust it, and log in",
-		[]string{"install -D -m 0644 " + authorityFile + " " + shellWord("/etc/docker/certs.d/"+p.registry()+"/ca.crt"), login},
+		[]string{"install -D -m 0644 " + authorityFile + " " + suggest.ShellWord("/etc/docker/certs.d/"+p.registry()+"/ca.crt"), login},
 	}
 }
 
@@ -224,14 +224,4 @@ func (r Report) Print(w io.Writer) error {
 	}
 	_, err := io.WriteString(w, text.String())
 	return err
-}
-
-var plainWord = regexp.MustCompile(`^[\w./:@-]+$`)
-
-// shellWord quotes text as one word for a shell, if necessary.
-func shellWord(text string) string {
-	if plainWord.MatchString(text) {
-		return text
-	}
-	return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'"
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/pontoon-registry/pontoon/blobs"
 	"github.com/pontoon-registry/pontoon/blobs/s3"
+	"github.com/pontoon-registry/pontoon/cluster/pace"
 	"github.com/pontoon-registry/pontoon/cmd/internal/jobs"
 	"github.com/pontoon-registry/pontoon/meta/health"
 )
@@ -111,10 +112,7 @@ func (h *storeHealth) record(access *accessHealth, err error) {
 		h.setUnhealthy(access, reason, err)
 		return
 	}
-	select {
-	case h.wake <- struct{}{}:
-	default:
-	}
+	pace.Signal(h.wake)
 }
 
 // setHealthy clears the problem of access. The caller must hold h.mu.

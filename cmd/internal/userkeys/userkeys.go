@@ -23,6 +23,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/pontoon-registry/pontoon/cluster/pace"
 	"github.com/pontoon-registry/pontoon/cluster/trust"
 	"github.com/pontoon-registry/pontoon/meta"
 	"github.com/pontoon-registry/pontoon/meta/health"
@@ -67,10 +68,7 @@ func (j *Job) Remember(keys *trust.Trust) {
 		return
 	}
 	j.remembered = append([]*trust.Trust{keys}, j.remembered[:min(len(j.remembered), maxRemembered-1)]...)
-	select {
-	case j.wake <- struct{}{}:
-	default:
-	}
+	pace.Signal(j.wake)
 }
 
 // Lead runs the job until ctx is done.

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/pontoon-registry/pontoon/cluster/pace"
 	"github.com/pontoon-registry/pontoon/cmd/internal/p2p/grant"
 	agentv1 "github.com/pontoon-registry/pontoon/proto/pontoon/agent/v1"
 )
@@ -60,7 +61,7 @@ func (s *stripe) assign(to *source, replace bool) {
 		s.interrupt(errMoved)
 	}
 	s.source, s.bytes, s.arriving = to, 0, 0
-	signal(s.assigned)
+	pace.Signal(s.assigned)
 }
 
 // report returns the state of the stripe, and starts the next measurement. elapsed is the duration of the last one.

@@ -12,6 +12,7 @@ import (
 
 	"github.com/pontoon-registry/pontoon/blobs"
 	"github.com/pontoon-registry/pontoon/blobs/outbound"
+	"github.com/pontoon-registry/pontoon/cluster/pace"
 	"github.com/pontoon-registry/pontoon/cmd/internal/p2p/grant"
 )
 
@@ -102,7 +103,7 @@ func (t *transfer) download(ctx context.Context, index int) error {
 		if peerFailures >= maxPeerFailures {
 			s.assign(&source{}, false)
 		}
-		signal(t.announceNow)
+		pace.Signal(t.announceNow)
 	}
 	return nil
 }

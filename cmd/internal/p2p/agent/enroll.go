@@ -10,6 +10,7 @@ import (
 
 	"connectrpc.com/connect"
 
+	"github.com/pontoon-registry/pontoon/cluster/pace"
 	"github.com/pontoon-registry/pontoon/cmd/internal/p2p/grant"
 	agentv1 "github.com/pontoon-registry/pontoon/proto/pontoon/agent/v1"
 	"github.com/pontoon-registry/pontoon/proto/pontoon/agent/v1/agentv1connect"
@@ -91,12 +92,12 @@ func (a *Agent) enroll(ctx context.Context) error {
 		a.cfg.Log.InfoContext(ctx, "enrolled", "registry", a.cfg.Registry, "id", a.id, "address", a.cfg.Address)
 	}
 	a.enrollment.Store(&enrollment{res.GetCredential(), res.GetPublicKeys(), time.Unix(res.GetNow(), 0), time.Now()})
-	signal(a.renewNow)
+	pace.Signal(a.renewNow)
 	return nil
 }
 
 // requestEnrollment triggers a login, because the cluster secret may have changed.
-func (a *Agent) requestEnrollment() { signal(a.reenroll) }
+func (a *Agent) requestEnrollment() { pace.Signal(a.reenroll) }
 
 // verify returns the content of a ticket or a pass, if it is valid and is for the agent with the given ID.
 func (a *Agent) verify(kind grant.Kind, token, id string) (grant.Layer, error) {
@@ -157,13 +158,5 @@ func Sleep(ctx context.Context, d time.Duration, wake <-chan struct{}) {
 	case <-time.After(d):
 	case <-wake:
 	case <-ctx.Done():
-	}
-}
-
-// signal sends to a channel of capacity 1 without blocking.
-func signal(c chan<- struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
 	}
 }

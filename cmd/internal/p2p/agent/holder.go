@@ -11,6 +11,7 @@ import (
 	"connectrpc.com/connect"
 
 	"github.com/pontoon-registry/pontoon/cluster/disk"
+	"github.com/pontoon-registry/pontoon/cluster/pace"
 	"github.com/pontoon-registry/pontoon/cmd/internal/p2p/grant"
 	"github.com/pontoon-registry/pontoon/cmd/internal/p2p/tracker"
 	agentv1 "github.com/pontoon-registry/pontoon/proto/pontoon/agent/v1"
@@ -51,7 +52,7 @@ func (a *Agent) offerLayers(ctx context.Context) {
 		select {
 		case h := <-a.uses:
 			warn(a.saveHolding(h))
-			signal(a.renewNow)
+			pace.Signal(a.renewNow)
 		case <-a.renewNow:
 			a.renew(ctx)
 		case <-renew:

@@ -14,6 +14,7 @@ import (
 	"connectrpc.com/connect"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/pontoon-registry/pontoon/cluster/pace"
 	"github.com/pontoon-registry/pontoon/cmd/internal/p2p/agent"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 	agentv1 "github.com/pontoon-registry/pontoon/proto/pontoon/agent/v1"
@@ -145,10 +146,7 @@ func (r *reporter) runTask(ctx context.Context, t *agentv1.Task, ticket string) 
 	if err != nil {
 		t.Error = err.Error()
 	}
-	select {
-	case r.taskFinished <- struct{}{}:
-	default:
-	}
+	pace.Signal(r.taskFinished)
 }
 
 // findTask returns the task for one layer of a preheat, or nil.

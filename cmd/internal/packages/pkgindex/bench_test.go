@@ -21,6 +21,7 @@ import (
 
 	"google.golang.org/protobuf/encoding/protojson"
 
+	"github.com/pontoon-registry/pontoon/cluster/pace"
 	"github.com/pontoon-registry/pontoon/cmd/internal/packages/sbom"
 	"github.com/pontoon-registry/pontoon/meta"
 	"github.com/pontoon-registry/pontoon/meta/policy"
@@ -178,7 +179,7 @@ func measure(work func()) (c cost) {
 
 // complete waits until the index covers the registry, or until stop is closed.
 func (r *registry) complete(stop <-chan struct{}) {
-	r.index.wakeJob()
+	pace.Signal(r.index.wake)
 	v := r.ledger.State().View()
 	defer v.Close()
 	for p := r.index.progress.Load(); !p.covers(v); p = r.index.progress.Load() {

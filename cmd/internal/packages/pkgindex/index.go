@@ -30,6 +30,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/pontoon-registry/pontoon/cluster/pace"
 	"github.com/pontoon-registry/pontoon/meta"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
@@ -99,13 +100,6 @@ func (x *Index) publish(p progress) {
 	}
 }
 
-func (x *Index) wakeJob() {
-	select {
-	case x.wake <- struct{}{}:
-	default:
-	}
-}
-
 func (p *progress) covers(v *meta.View) bool {
 	return p.comparing.IsZero() && !v.ImagesChanged(p.cursor)
 }
@@ -115,7 +109,7 @@ func (x *Index) catchUp(ctx context.Context, v *meta.View) {
 	ctx, cancel := context.WithTimeout(ctx, catchUpTimeout)
 	defer cancel()
 	for p := x.progress.Load(); !p.covers(v); {
-		x.wakeJob()
+		pace.Signal(x.wake)
 		if !p.comparing.IsZero() && time.Since(p.comparing) > catchUpTimeout {
 			return
 		}
@@ -158,7 +152,7 @@ func (x *Index) read(ctx context.Context, v *meta.View, fn func(*reader) error) 
 	err := errors.Join(fn(r), ctx.Err())
 	if r.err != nil {
 		x.db.fail(r.err)
-		x.wakeJob()
+		pace.Signal(x.wake)
 	}
 	if r.err != nil || (p.failed && !p.covers(v)) {
 		return completeness{true, problemDisk}, err
