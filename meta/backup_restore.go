@@ -271,8 +271,8 @@ func (r *restorer) copyNewestRanges() {
 	if newest.hasPrefix(prefixKey(nil, rangeRevokedLogin)) || newest.hasPrefix(prefixKey(nil, rangeRevokedRemote)) {
 		r.version = version12 // a lower version would use the revoked secrets of remotes
 	}
-	if previous := r.system.GetVersion(); previous < version12 && r.version >= version12 {
-		r.set(dueKey(0, indexKey(nil, rangeSystem, uint64(previous))), nil) // see upgradeRestored
+	if r.system.GetVersion() < version12 && r.version >= version12 {
+		r.set(dueKey(0, prefixKey(nil, rangeSystem)), nil) // Tidy then calls upgradeRenames
 	}
 	r.rewriteTombstones(newest, m.rules)
 	r.returnRevocations(newest)

@@ -2,7 +2,6 @@ package meta
 
 import (
 	"bytes"
-	"encoding/binary"
 	"slices"
 
 	"github.com/pontoon-registry/pontoon/meta/policy"
@@ -26,7 +25,7 @@ import (
 //	rangeRename           the row may have expired
 //	rangeSighting         the row may have expired
 //	rangeUpstreamTag      the row may have expired
-//	rangeSystem           a restore has raised the version from the one in the key
+//	rangeSystem           a restore has raised the version to 12
 type cleanupTask struct {
 	key   []byte
 	cause *metav1.Cause
@@ -97,7 +96,7 @@ func (t *txn) runCleanupTask(c cleanupTask) (work int) {
 	case rangeRename:
 		t.expireRename(name)
 	case rangeSystem:
-		t.upgradeRestored(uint32(binary.BigEndian.Uint64(c.key[1:])))
+		t.upgradeRenames()
 	case rangeSeen:
 		return t.deleteSeenRows(name)
 	case rangeReport:

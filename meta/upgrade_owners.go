@@ -17,6 +17,7 @@ func (t *txn) finalizeUpgrade(c *metav1.RaiseVersion) (*metav1.Result, error) {
 	previous := t.system.GetVersion()
 	result, err := cluster{&t.change}.raiseVersion(c)
 	if err == nil && previous < version12 && t.tracksRenames() {
+		t.inheritLiftedRevocations()
 		t.upgradeRenames()
 	}
 	if err != nil || previous >= version11 || c.GetVersion() < version12 {
@@ -24,15 +25,6 @@ func (t *txn) finalizeUpgrade(c *metav1.RaiseVersion) (*metav1.Result, error) {
 	}
 	t.delegateEarlierRules(previous)
 	return result, t.applyControls(t.takenOverProtections(t.rules))
-}
-
-// upgradeRestored is the cleanup task after a restore that has raised the version to 12. The access rules come from the newest
-// state, so they already have their owners.
-func (t *txn) upgradeRestored(previous uint32) {
-	t.upgradeRenames()
-	if previous < version11 {
-		t.delegateEarlierRules(previous)
-	}
 }
 
 // delegateEarlierRules lets project admins keep control of the retention rules that they may have set.

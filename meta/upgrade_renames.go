@@ -26,11 +26,6 @@ func (t *txn) upgradeRenames() {
 		t.put(nameKey(nil, rangeFormerNames, repository), row)
 		t.putRenamedLife(repository)
 	})
-	t.eachLiftedRevocation(func(v *metav1.Revocation, to string) {
-		if all, added := withInherited(t.revocations(v.GetWhat(), v.GetId()), v, to); added {
-			t.putRevocations(v.GetWhat(), v.GetId(), all)
-		}
-	})
 	for _, alias := range allRows[metav1.Alias](&t.rows, prefixKey(nil, rangeAlias)) {
 		if t.proxyOf(alias.GetName()) != nil {
 			t.dropAlias(alias)
@@ -47,6 +42,15 @@ func (t *txn) upgradeRenames() {
 		}
 		t.endAlias(alias, l)
 	}
+}
+
+// inheritLiftedRevocations lets revocations follow the renames of version 11. A restore takes them from the newest state instead.
+func (t *txn) inheritLiftedRevocations() {
+	t.eachLiftedRevocation(func(v *metav1.Revocation, to string) {
+		if all, added := withInherited(t.revocations(v.GetWhat(), v.GetId()), v, to); added {
+			t.putRevocations(v.GetWhat(), v.GetId(), all)
+		}
+	})
 }
 
 // eachLiftedRevocation calls fn for each revocation that covered a repository until it was renamed, with the current name.
