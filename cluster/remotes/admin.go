@@ -253,6 +253,10 @@ func (r *Remotes) Advice(v *meta.View) []string {
 func (r *Remotes) Notices(v *meta.View) (out []*adminv1.Notice, err error) {
 	rows, err := v.Remotes()
 	for _, row := range rows {
+		row, err := r.withRevocationsIn(v, row)
+		if err != nil {
+			return out, err
+		}
 		if n := r.noticeOf(row); n != nil {
 			out = append(out, n)
 		}

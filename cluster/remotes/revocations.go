@@ -15,11 +15,15 @@ func (r *Remotes) withRevocations(ctx context.Context, row *metav1.Remote) (*met
 	if r.cfg.Ledger == nil { // Prepare and Check also work without stored remotes
 		return row, nil
 	}
-	var revisions []*metav1.Remote
 	err := r.view(ctx, meta.Read{Local: true}, func(v *meta.View) (err error) {
-		revisions, err = v.RevokedRemotes(row.GetName())
+		row, err = r.withRevocationsIn(v, row)
 		return err
 	})
+	return row, err
+}
+
+func (r *Remotes) withRevocationsIn(v *meta.View, row *metav1.Remote) (*metav1.Remote, error) {
+	revisions, err := v.RevokedRemotes(row.GetName())
 	if err != nil || len(revisions) == 0 {
 		return row, err
 	}
