@@ -21,7 +21,7 @@ func newImportMigrate(a *app) *cobra.Command {
 		Long: "Copy the layers of an in-place import to the cluster's own store, so that the old store is no longer needed. " +
 			"The leader copies\n" +
 			"in the background while pulls and pushes continue, and a new leader resumes the work. The old store is not modified.\n\n" +
-			"Buckets on the same endpoint use server-side copies, and directories on the same file system use hard links.\n" +
+			"Buckets on the same endpoint use server-side copies.\n" +
 			"Otherwise the data passes through the leader, within the store's bandwidth limit.",
 		Example: "  pontoon import migrate old --wait\n  pontoon import migrate old --stop", Args: exactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -33,7 +33,7 @@ func newImportMigrate(a *app) *cobra.Command {
 				return err
 			}
 			decision, preview := "settle", fmt.Sprintf("would copy %s to the cluster's own store, "+
-				"which needs that much free space unless hard links are used\n", formatLayerCount(s.GetServed(), "layer"))
+				"which needs that much free space\n", formatLayerCount(s.GetServed(), "layer"))
 			if stop {
 				decision, preview, consent.Yes = "stop", "would stop copying; layers already copied are kept\n", true
 			}

@@ -151,7 +151,8 @@ func (l *LegacyStores) each(
 
 // openLegacy opens the legacy stores, which are then closed together with s. On error, it closes s.
 func (s *Store) openLegacy(ctx context.Context, c *config.Config, m *metrics.Registry) (*LegacyStores, error) {
-	legacy, err := OpenLegacyStores(ctx, c.Stores, OwnDriver{Bucket: s.bucket, Directory: s.directory},
+	// A directory gets copies. A hard link would keep its old date, which garbage collection takes for the time of the write (GC-11).
+	legacy, err := OpenLegacyStores(ctx, c.Stores, OwnDriver{Bucket: s.bucket},
 		func(name string) StoreWatcher { return storageMetrics{m, "adopted-" + name} })
 	if err != nil {
 		return nil, errors.Join(err, s.close())
