@@ -25,7 +25,7 @@ func (x *Index) List(
 		return nil, invalidToken(req.GetPageToken())
 	}
 	platforms, err := v.Platforms(req.GetRepository(), d)
-	if err := cmp.Or(err, refusal(pkgquery.CheckText("search", req.GetSearch()))); err != nil {
+	if err := cmp.Or(err, invalid(pkgquery.CheckText("search", req.GetSearch()))); err != nil {
 		return nil, err
 	}
 	out, text := &adminv1.ListPackagesResponse{Digest: d.String()}, strings.ToLower(strings.TrimSpace(req.GetSearch()))

@@ -71,16 +71,16 @@ func queryOf(req *adminv1.SearchPackagesRequest) (pkgquery.Query, error) {
 	s.Exact = req.GetExact()
 	if !req.GetUnlisted() {
 		q, err := pkgquery.Parse(s)
-		return q, refusal(err)
+		return q, invalid(err)
 	}
 	if strings.TrimSpace(s.Name+s.Version+s.PURL+s.License) != "" {
-		return pkgquery.Query{}, refusal(field.Errorf("unlisted", "cannot be combined with a name, a version, a package URL or a license"))
+		return pkgquery.Query{}, invalid(field.Errorf("unlisted", "cannot be combined with a name, a version, a package URL or a license"))
 	}
 	return pkgquery.Query{}, nil
 }
 
-// refusal marks an error, which may be nil, as caused by an invalid request.
-func refusal(err error) error {
+// invalid marks an error, which may be nil, as caused by an invalid request.
+func invalid(err error) error {
 	if err == nil {
 		return nil
 	}
@@ -88,7 +88,7 @@ func refusal(err error) error {
 }
 
 func invalidToken(token string) error {
-	return refusal(field.Errorf("page_token", "got %.80q, expected a token from this list: start at the first page", token))
+	return invalid(field.Errorf("page_token", "got %.80q, expected a token from this list: start at the first page", token))
 }
 
 // query calls fn with the packages that match q, and returns the coverage of the search.
