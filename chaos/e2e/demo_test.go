@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"errors"
 	"fmt"
 	"net/http"
 	"os"
@@ -44,12 +45,24 @@ func TestTheSampleDemoPrintsWorkingLoginsAndHasRealSignatures(t *testing.T) {
 	if !strings.Contains(string(diagnosis), "pushes require a login") { // the exit code depends on the machine
 		t.Errorf("doctor does not report that anonymous pushes are forbidden (%v):\n%s", err, diagnosis)
 	}
-	want := regexp.MustCompile(`(?s)v1\.0\.0 +\S+ +unsigned +not scanned +shop/signed unmet.*v1\.2\.0 +\S+ +by shop/release +not scanned +met`)
-	harness.Eventually(t, time.Minute, "the signatures to be verified", func() error {
+	want := regexp.MustCompile(`(?s)v1\.0\.0 +\S+ +unsigned +\d+ critical[^\n]+shop/signed unmet.*v1\.2\.0 +\S+ +by shop/release +\d+ low +met`)
+	harness.Eventually(t, time.Minute, "the signatures to be verified and the images scanned", func() error {
 		out, err := exec.CommandContext(t.Context(), harness.Binary(t), "vulnerability", "list", "shop/api", "--config", config).CombinedOutput()
 		if err == nil && !want.Match(out) {
 			return fmt.Errorf("the list is:\n%s", out)
 		}
 		return err
 	})
+	for command, label := range map[string]string{
+		"policy explain shop/api:v1.0.0": "Sample data, not a real scan",
+		"package list shop/api:v1.0.0":   "a-sample-list-not-real-contents",
+	} {
+		harness.Eventually(t, time.Minute, command+" to show labelled samples", func() error {
+			out, err := exec.CommandContext(t.Context(), harness.Binary(t), append(strings.Fields(command), "--config", config)...).CombinedOutput()
+			if !strings.Contains(string(out), label) || !strings.Contains(string(out), "log4j-core") {
+				return errors.Join(err, fmt.Errorf("it prints:\n%s", out))
+			}
+			return nil
+		})
+	}
 }

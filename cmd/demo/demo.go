@@ -150,6 +150,7 @@ func (d *demo) prepare(ctx context.Context) error {
 		if settings, err = d.createUsers(); err != nil {
 			return fmt.Errorf("create the users: %w", err)
 		}
+		settings += fmt.Sprintf(scannerConfig, d.reportDir())
 	}
 	if d.cfg.Regions {
 		stores, err := d.createRegionalStores()

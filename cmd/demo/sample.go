@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"time"
 
 	"golang.org/x/crypto/bcrypt"
 
@@ -74,8 +75,11 @@ func (d *demo) createUsers() (settings string, err error) {
 // sample creates the sample projects through the load balancer, with the API calls that any client could make. After an
 // error, it makes no further calls.
 type sample struct {
-	url string
-	err error
+	url, reportDir string
+	started        time.Time
+	// bases holds the base layer of each architecture.
+	bases map[string]layer
+	err   error
 }
 
 // call makes an admin API call, unless an earlier step has failed.
@@ -88,7 +92,9 @@ func call[Req, Res any](ctx context.Context, s *sample, method func(context.Cont
 
 // addSample creates the other users, three projects with members, a robot, images, a chart, signatures and a policy.
 func (d *demo) addSample(ctx context.Context) error {
-	s, admin, lead := &sample{url: "http://" + d.addr}, d.logins[0].client(), d.logins[1].client()
+	s := &sample{url: "http://" + d.addr, reportDir: d.reportDir(), started: d.started}
+	s.err = os.Mkdir(s.reportDir, 0o700)
+	admin, lead := d.logins[0].client(), d.logins[1].client()
 	asAdmin, asLead := adminv1connect.NewProjectServiceClient(admin.HTTP, s.url), adminv1connect.NewProjectServiceClient(lead.HTTP, s.url)
 	users := &adminv1.ImportUsersRequest{}
 	for _, user := range d.logins[1:] {
@@ -173,7 +179,9 @@ These images are **sample data**. They contain a text file, and no program.
 | ` + "`v*`" + ` | the robot account | immutable, and signed with the key "release" |
 | ` + "`dev-*`" + ` | developers | none |
 
-The tag v1.0.0 is older than the signature policy, and violates it. No scanner is configured, so no image has scan results.
+The tag v1.0.0 is older than the signature policy, and violates it.
+
+The SBOMs and scan results are samples too: the images do not contain these packages, and no real scanner has run.
 `
 
 // printLogins prints the accounts, and commands that use them and work when pasted.
@@ -183,6 +191,8 @@ func (d *demo) printLogins() {
 		d.printf("  %-13s  %s  %s", l.Name, l.Password, l.Role)
 	}
 	d.printf(`
+The SBOMs and scan results are samples. The demo has no real scanner for the images that you push.
+
 Try in another terminal:
 
   crane manifest %[1]s/platform/base:latest

@@ -26,16 +26,22 @@ import (
 
 // pushContent pushes the images, signatures, SBOMs and chart of the sample, each with the account that would push it.
 func (s *sample) pushContent(ctx context.Context, lead, developer, robot *Client, key *signer) {
-	bases := map[string]layer{"amd64": s.newLayer("base image for amd64"), "arm64": s.newLayer("base image for arm64")}
-	s.pushIndex(ctx, lead, "platform/base", bases, "2026.1", "latest")
+	s.bases = map[string]layer{"amd64": s.newLayer("base image for amd64"), "arm64": s.newLayer("base image for arm64")}
+	base := []samplePackage{coreutils}
+	s.pushSBOM(ctx, lead, "platform/base", s.pushIndex(ctx, lead, "platform/base", base, "2026.1", "latest"), base)
 	s.pushChart(ctx, lead, "platform/charts/service", "service", "0.3.0")
-	s.pushSBOM(ctx, robot, "shop/api", s.pushIndex(ctx, robot, "shop/api", bases, "v1.0.0"), "2.14.1")
-	s.pushSignature(ctx, robot, "shop/api", s.pushIndex(ctx, robot, "shop/api", bases, "v1.1.0"), key)
-	latest := s.pushIndex(ctx, robot, "shop/api", bases, "v1.2.0", "latest")
-	s.pushSignature(ctx, robot, "shop/api", latest, key)
-	s.pushSBOM(ctx, robot, "shop/api", latest, "2.24.3")
-	s.pushSignature(ctx, robot, "shop/web", s.pushIndex(ctx, robot, "shop/web", bases, "v2.0.0", "latest"), key)
-	s.pushIndex(ctx, developer, "shop/api", bases, "dev-checkout")
+	release := func(packages []samplePackage, tags ...string) digest.Digest {
+		image := s.pushIndex(ctx, robot, "shop/api", packages, tags...)
+		s.pushSBOM(ctx, robot, "shop/api", image, packages)
+		return image
+	}
+	current := []samplePackage{coreutils, newLog4j, newAxios}
+	release([]samplePackage{coreutils, ncurses, oldXZ, oldLog4j, oldAxios}, "v1.0.0")
+	s.pushSignature(ctx, robot, "shop/api", release([]samplePackage{coreutils, ncurses, newLog4j, oldAxios}, "v1.1.0"), key)
+	s.pushSignature(ctx, robot, "shop/api", release(current, "v1.2.0", "latest"), key)
+	// These images have no SBOM, to show how the package search reports that.
+	s.pushSignature(ctx, robot, "shop/web", s.pushIndex(ctx, robot, "shop/web", nil, "v2.0.0", "latest"), key)
+	s.pushIndex(ctx, developer, "shop/api", current, "dev-checkout")
 }
 
 // layer is a compressed layer with the digest of its uncompressed form.
@@ -84,29 +90,35 @@ func (s *sample) pushManifest(ctx context.Context, c *Client, name, mediaType st
 func (s *sample) pushArtifact(
 	ctx context.Context, c *Client, name string, config ocispec.Descriptor, layers []ocispec.Descriptor, tags ...string,
 ) ocispec.Descriptor {
-	manifest := ocispec.Manifest{
+	return s.pushManifest(ctx, c, name, ocispec.MediaTypeImageManifest, s.newManifest(config, layers), tags...)
+}
+
+func (s *sample) newManifest(config ocispec.Descriptor, layers []ocispec.Descriptor) []byte {
+	return encode(s, ocispec.Manifest{
 		Versioned: specs.Versioned{SchemaVersion: 2},
 		MediaType: ocispec.MediaTypeImageManifest,
 		Config:    config,
 		Layers:    layers,
-	}
-	return s.pushManifest(ctx, c, name, manifest.MediaType, encode(s, manifest), tags...)
+	})
 }
 
 // pushIndex pushes an image for two platforms, each with its base layer and a layer of its own. It returns its digest.
-func (s *sample) pushIndex(ctx context.Context, c *Client, name string, bases map[string]layer, tags ...string) digest.Digest {
+// The packages determine its scan result.
+func (s *sample) pushIndex(ctx context.Context, c *Client, name string, packages []samplePackage, tags ...string) digest.Digest {
 	index := ocispec.Index{Versioned: specs.Versioned{SchemaVersion: 2}, MediaType: ocispec.MediaTypeImageIndex}
 	for _, arch := range []string{"amd64", "arm64"} {
-		base, top, now := bases[arch], s.newLayer(name+":"+tags[0]), time.Now().UTC()
+		base, top, now := s.bases[arch], s.newLayer(name+":"+tags[0]), time.Now().UTC()
 		platform := ocispec.Platform{OS: "linux", Architecture: arch}
 		config := s.pushBlob(ctx, c, name, ocispec.MediaTypeImageConfig, encode(s, ocispec.Image{
 			Created: &now, Platform: platform, RootFS: ocispec.RootFS{Type: "layers", DiffIDs: []digest.Digest{base.diff, top.diff}},
 			History: []ocispec.History{{CreatedBy: "ADD base.tar /"}, {CreatedBy: "COPY hello.txt noise /"}},
 		}))
-		image := s.pushArtifact(ctx, c, name, config, []ocispec.Descriptor{
+		manifest := s.newManifest(config, []ocispec.Descriptor{
 			s.pushBlob(ctx, c, name, ocispec.MediaTypeImageLayerGzip, base.content),
 			s.pushBlob(ctx, c, name, ocispec.MediaTypeImageLayerGzip, top.content),
 		})
+		s.writeReport(digest.FromBytes(manifest), packages)
+		image := s.pushManifest(ctx, c, name, ocispec.MediaTypeImageManifest, manifest)
 		image.Platform = &platform
 		index.Manifests = append(index.Manifests, image)
 	}

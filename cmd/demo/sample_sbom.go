@@ -9,19 +9,40 @@ import (
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 )
 
-// sampleSBOM lists packages that the sample images do not really contain. Its argument is the version of Log4j.
-const sampleSBOM = `{"bomFormat": "CycloneDX", "specVersion": "1.5", "version": 1, "components": [
-  {"type": "library", "group": "org.apache.logging.log4j", "name": "log4j-core", "version": "%[1]s",
-   "purl": "pkg:maven/org.apache.logging.log4j/log4j-core@%[1]s", "licenses": [{"expression": "Apache-2.0"}]},
-  {"type": "library", "name": "axios", "version": "1.6.0", "purl": "pkg:npm/axios@1.6.0", "licenses": [{"expression": "MIT"}]},
-  {"type": "library", "name": "coreutils", "version": "9.1-1", "purl": "pkg:deb/debian/coreutils@9.1-1",
-   "licenses": [{"expression": "GPL-3.0-or-later"}]}
+// samplePackage is a package that a sample image is said to contain. The images contain no software.
+type samplePackage struct {
+	// namespace is the part of the package URL before the name.
+	namespace, name, version, license string
+}
+
+var (
+	coreutils = samplePackage{"deb/debian", "coreutils", "9.1-1", "GPL-3.0-or-later"}
+	ncurses   = samplePackage{"deb/debian", "ncurses-base", "6.4-4", "X11"}
+	oldXZ     = samplePackage{"deb/debian", "xz-utils", "5.6.0-0.2", "0BSD"}
+	oldLog4j  = samplePackage{"maven", "org.apache.logging.log4j:log4j-core", "2.14.1", "Apache-2.0"}
+	newLog4j  = samplePackage{"maven", "org.apache.logging.log4j:log4j-core", "2.24.3", "Apache-2.0"}
+	oldAxios  = samplePackage{"npm", "axios", "1.6.0", "MIT"}
+	newAxios  = samplePackage{"npm", "axios", "1.7.4", "MIT"}
+)
+
+// sampleSBOM is a CycloneDX document. Its first component labels the package list wherever that is shown.
+const (
+	sampleSBOM = `{"bomFormat": "CycloneDX", "specVersion": "1.5", "version": 1, "components": [
+  {"type": "library", "name": "a-sample-list-not-real-contents", "version": "1"}%s
 ]}
 `
+	sampleComponent = `,
+  {"type": "library", "name": %q, "version": %q, "purl": %q, "licenses": [{"expression": %q}]}`
+)
 
 // pushSBOM attaches an SBOM to an image in cosign's tag format.
-func (s *sample) pushSBOM(ctx context.Context, c *Client, name string, image digest.Digest, log4jVersion string) {
-	document := s.pushBlob(ctx, c, name, "application/vnd.cyclonedx+json", fmt.Appendf(nil, sampleSBOM, log4jVersion))
+func (s *sample) pushSBOM(ctx context.Context, c *Client, name string, image digest.Digest, packages []samplePackage) {
+	var components []byte
+	for _, p := range packages {
+		purl := "pkg:" + p.namespace + "/" + strings.ReplaceAll(p.name, ":", "/") + "@" + p.version
+		components = fmt.Appendf(components, sampleComponent, p.name, p.version, purl, p.license)
+	}
+	document := s.pushBlob(ctx, c, name, "application/vnd.cyclonedx+json", fmt.Appendf(nil, sampleSBOM, components))
 	config := s.pushBlob(ctx, c, name, ocispec.MediaTypeImageConfig, encode(s, ocispec.Image{RootFS: ocispec.RootFS{
 		Type:    "layers",
 		DiffIDs: []digest.Digest{document.Digest},
