@@ -148,19 +148,11 @@ func jobSummary(s *adminv1.GetStatusResponse) (out Lines) {
 	if len(s.GetJobs()) == 0 { // an older release, or a node that has not started
 		return nil
 	}
-	var names, failing, nodes, silent []string
+	var names []string
 	for _, job := range s.GetJobs() {
 		names = appendNew(names, job.GetName())
-		nodes = appendNew(nodes, job.GetNode())
-		if len(job.GetProblems()) > 0 {
-			failing = appendNew(failing, job.GetName())
-		}
 	}
-	for _, m := range s.GetMembers() {
-		if m.GetReachable() && m.GetName() != "" && !slices.Contains(nodes, m.GetName()) {
-			silent = append(silent, m.GetName())
-		}
-	}
+	failing, silent := failingJobs(s), membersWithoutJobs(s)
 	text := fmt.Sprintf("%d, all healthy", len(names))
 	switch {
 	case len(failing) > 0:
@@ -175,4 +167,24 @@ func jobSummary(s *adminv1.GetStatusResponse) (out Lines) {
 		out.add("advice", "the jobs on %s are not listed: nodes with an older release do not report them", strings.Join(silent, ", "))
 	}
 	return out
+}
+
+func failingJobs(s *adminv1.GetStatusResponse) (names []string) {
+	for _, job := range s.GetJobs() {
+		if len(job.GetProblems()) > 0 {
+			names = appendNew(names, job.GetName())
+		}
+	}
+	return names
+}
+
+// membersWithoutJobs returns the reachable members that did not list their jobs.
+func membersWithoutJobs(s *adminv1.GetStatusResponse) (names []string) {
+	for _, m := range s.GetMembers() {
+		listed := slices.ContainsFunc(s.GetJobs(), func(job *adminv1.JobHealth) bool { return job.GetNode() == m.GetName() })
+		if m.GetReachable() && m.GetName() != "" && !listed {
+			names = append(names, m.GetName())
+		}
+	}
+	return names
 }

@@ -144,7 +144,9 @@ func (a *app) getStatus(ctx context.Context) (*adminv1.GetStatusResponse, error)
 }
 
 func (a *app) writeStatus(w io.Writer, s *adminv1.GetStatusResponse) {
-	words.Status(s, time.Now(), a.formatTime).Write(w, 9)
+	lines := words.Lines{{Name: "status", Text: words.Health(s)}}
+	lines = append(lines, words.Status(s, time.Now(), a.formatTime)...)
+	lines.Write(w, 9)
 	_, _ = fmt.Fprintln(w)
 	a.writeMembers(w, s.GetMembers(), false)
 }

@@ -32,6 +32,9 @@ func TestStatusListsMissingMembersWithReasons(t *testing.T) {
 			t.Errorf("no %q in\n%s", want, out.String())
 		}
 	}
+	if !strings.HasPrefix(out.String(), "status    failing: there is no leader") {
+		t.Errorf("the first line is no summary:\n%s", out.String())
+	}
 	if strings.Contains(out.String(), "missing   a") {
 		t.Errorf("who answers is missing:\n%s", out.String())
 	}

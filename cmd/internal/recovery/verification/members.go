@@ -134,7 +134,7 @@ func AddNodeLoss(p *adminv1.Protection, members []*adminv1.Member, tolerance int
 	case len(members) > 1 && len(unhealthy) > 0:
 		l.Detail, l.Advice = "the registry stops accepting pushes", strings.Join(unhealthy, ", ")
 	default:
-		l = asLoss(lossOfNode, disks, "the registry stops; "+disks.GetDetail())
+		l = asLoss(lossOfNode, disks, "recoverable with downtime; "+disks.GetDetail())
 	}
 	p.Losses = slices.Insert(p.GetLosses(), 0, l)
 }
