@@ -28,6 +28,8 @@ type Space struct {
 	Shared, Held, Frees int64
 	// Trash is needed only by images in the trash, at least one of which belongs to this row. It is 0 for a tag.
 	Trash int64
+	// Untagged is the part of Size that no selected tag needs. It is set only in the total, and only with CountUntagged.
+	Untagged int64
 }
 
 // Size returns the total that the row needs.
@@ -42,6 +44,8 @@ type Measurement struct {
 	By           Grain
 	// Image, if set, requests only the total of this manifest and its platforms. Repositories must then be a single name.
 	Image Digest
+	// CountUntagged requests Space.Untagged. Like ByTag, it reads all selected manifests. It is ignored if Image is set.
+	CountUntagged bool
 	// Rest is called periodically. The measurement stops if it returns an error.
 	Rest func() error
 }
@@ -104,6 +108,8 @@ type measurer struct {
 	// round counts the calls of collectBuckets. touched holds the buckets that reference the current blob.
 	round   int
 	touched []*bucket
+	// tagged is true if a selected tag needs the current blob.
+	tagged bool
 	// links counts toward maxLinks.
 	links int
 }
@@ -132,6 +138,8 @@ type spaceScope struct {
 	selected bool
 	whole    []*bucket
 	reached  map[Digest][]*bucket
+	// untagged are the manifests that no tag reaches. It is empty without CountUntagged.
+	untagged map[Digest]bool
 	// claimed are live manifests that would stay in the trash because of a history entry or a deleted index.
 	claimed map[Digest]bool
 	// parts are the manifests of Measurement.Image, in its repository. The value is true if something else also needs the
@@ -173,6 +181,9 @@ func (s *measurer) liveScope(name []byte) *spaceScope {
 		}
 		if scope.selected && s.By == ByTag && s.Image == "" {
 			scope.reached = s.tagBuckets(repository)
+		}
+		if scope.selected && s.CountUntagged && s.Image == "" {
+			scope.untagged = s.untaggedManifests(repository)
 		}
 	}
 	s.scopes[repository] = scope
@@ -281,14 +292,17 @@ func (s *measurer) open(r byte) *cursor {
 
 // measureBlob calls sizeOf only if the selection needs the blob.
 func (s *measurer) measureBlob(d Digest, sizeOf func(Digest) int64, references, holds *cursor) {
-	s.touched = s.touched[:0]
+	s.touched, s.tagged = s.touched[:0], false
 	inside, outside, claimed := s.collectBuckets(references, rangeReference, d, s.liveScope)
-	n := len(s.touched)
+	n, tagged := len(s.touched), s.tagged
 	heldInside, heldOutside, _ := s.collectBuckets(holds, rangeHold, d, s.trashScope)
 	switch held := claimed || heldInside || heldOutside; {
 	case inside:
 		size := sizeOf(d)
 		s.total.add(size, outside, held)
+		if !tagged {
+			s.total.Untagged += size
+		}
 		for _, b := range s.touched[:n] {
 			b.add(size, outside || n > 1 || len(b.names) > 1, held)
 		}
@@ -328,6 +342,9 @@ func (s *measurer) collectBuckets(c *cursor, r byte, d Digest, scopeOf func(name
 		}
 		inside, outside = inside || within, outside || beside
 		claimed = claimed || scope.claimed[Digest(rest[end+1:])]
+		if within && !scope.untagged[Digest(rest[end+1:])] {
+			s.tagged = true
+		}
 		s.touch(scope.whole)
 		s.touch(scope.reached[Digest(rest[end+1:])])
 		c.next()

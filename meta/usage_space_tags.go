@@ -1,6 +1,9 @@
 package meta
 
 import (
+	"maps"
+	"slices"
+
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
@@ -32,15 +35,34 @@ type manifestGraph struct {
 	reached  map[Digest][]*bucket
 }
 
+func (s *measurer) newGraph(repository string) manifestGraph {
+	s.repository = repository
+	return manifestGraph{s, map[Digest][]Digest{}, map[Digest]Digest{}, map[Digest][]*bucket{}}
+}
+
+// untaggedManifests returns the manifests of a repository that no tag reaches.
+func (s *measurer) untaggedManifests(repository string) map[Digest]bool {
+	g := s.newGraph(repository)
+	all := g.readManifests()
+	images, _ := g.readTags()
+	g.assign(&bucket{}, slices.Collect(maps.Keys(images))...)
+	untagged := map[Digest]bool{}
+	for _, d := range all {
+		if s.step() && len(g.reached[d]) == 0 {
+			untagged[d] = true
+		}
+	}
+	return untagged
+}
+
 // tagBuckets creates a bucket for each tagged image of a repository, and one for all manifests that no tag reaches. It
 // returns the buckets of each manifest.
 func (s *measurer) tagBuckets(repository string) map[Digest][]*bucket {
-	s.repository = repository
-	g := manifestGraph{s, map[Digest][]Digest{}, map[Digest]Digest{}, map[Digest][]*bucket{}}
+	g := s.newGraph(repository)
 	all := g.readManifests()
 	images, kept := g.readTags()
-	for d, b := range images {
-		g.assign(b, d)
+	for d, names := range images {
+		g.assign(s.newBucket(names...), d)
 	}
 	var loose []Digest
 	for _, d := range all {
@@ -72,9 +94,9 @@ func (g manifestGraph) readManifests() (all []Digest) {
 	return all
 }
 
-// readTags returns the buckets of the tagged images, and the subjects that tagged referrers keep.
-func (g manifestGraph) readTags() (images map[Digest]*bucket, kept []Digest) {
-	images = map[Digest]*bucket{}
+// readTags returns the names of the tagged images, and the subjects that tagged referrers keep.
+func (g manifestGraph) readTags() (images map[Digest][]string, kept []Digest) {
+	images = map[Digest][]string{}
 	g.each(rangeTagged, func(key, _ []byte) {
 		d, rest := cutDigest(key)
 		tag, _ := cutName(rest)
@@ -87,10 +109,7 @@ func (g manifestGraph) readTags() (images map[Digest]*bucket, kept []Digest) {
 			g.below[subject] = append(g.below[subject], d)
 			return
 		}
-		if images[d] == nil {
-			images[d] = g.newBucket()
-		}
-		images[d].names = append(images[d].names, g.repository+":"+tag)
+		images[d] = append(images[d], g.repository+":"+tag)
 	})
 	return images, kept
 }

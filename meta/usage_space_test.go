@@ -76,7 +76,7 @@ func (c modelImage) rowsOf(by Grain) (names []string) {
 
 // modelSpace computes one row by brute force. The name "" selects the total.
 func modelSpace(all []modelImage, m Measurement, name string) Space {
-	var buffered, others, held, heldHere int64
+	var buffered, others, held, heldHere, tagged int64
 	for _, c := range all {
 		in := policy.Covers([]string{m.Repositories}, c.repository) && (name == "" || slices.Contains(c.rowsOf(m.By), name))
 		blobs := int64(1<<c.blobs[1] | 1<<c.blobs[2])
@@ -84,6 +84,9 @@ func modelSpace(all []modelImage, m Measurement, name string) Space {
 			blobs |= 1 << c.blobs[0]
 		} else { // the platform is live, and the deleted index would keep it in the trash
 			held |= 1 << c.blobs[0]
+		}
+		if in && !c.deleted && len(c.tags) > 0 {
+			tagged |= blobs
 		}
 		switch {
 		case c.deleted && in:
@@ -98,7 +101,11 @@ func modelSpace(all []modelImage, m Measurement, name string) Space {
 			buffered |= blobs
 		}
 	}
-	return Space{name, buffered & others, buffered &^ others & held, buffered &^ others &^ held, heldHere &^ buffered &^ others}
+	var untagged int64
+	if m.CountUntagged && name == "" {
+		untagged = buffered &^ tagged
+	}
+	return Space{name, buffered & others, buffered &^ others & held, buffered &^ others &^ held, heldHere &^ buffered &^ others, untagged}
 }
 
 //test:no-replay
@@ -111,7 +118,10 @@ func TestSpaceMatchesBruteForceModel(t *testing.T) {
 		for subject, crates := range map[string][]modelImage{"": all, "user:v": seen} {
 			for _, pattern := range []string{"**", "a/**", "a/x", "c", "library/*"} {
 				for _, by := range []Grain{ByProject, ByRepository, ByTag} {
-					compareSpace(t, v, crates, Measurement{Who: policy.Identity{Subject: subject}, Repositories: pattern, By: by, Rest: t.Context().Err})
+					m := Measurement{Who: policy.Identity{Subject: subject}, Repositories: pattern, By: by, Rest: t.Context().Err}
+					compareSpace(t, v, crates, m)
+					m.CountUntagged = true
+					compareSpace(t, v, crates, m)
 				}
 			}
 		}

@@ -78,6 +78,7 @@ func (c careService) MeasureSpace(
 	if m.Image != "" && (in.name() == "" || req.GetBy() != "") {
 		return invalidField(metav1.Noun_NOUN_DIGEST, "digest", "expected it with one repository, and without by")
 	}
+	m.CountUntagged = req.GetCountUntagged() && m.Image == ""
 	id, _ := identityOf(ctx)
 	if err := c.limiter.acquire(id.Subject); err != nil {
 		return err
@@ -121,6 +122,9 @@ func (c careService) measure(ctx context.Context, m meta.Measurement) (rows []me
 		}
 		if m.Image != "" {
 			last.By = "image"
+		}
+		if m.CountUntagged {
+			last.Untagged = &total.Untagged
 		}
 		last.Notes, err = c.reclaimNotes(v, m.Repositories)
 		if defaultProjectNote(m.Repositories) != "" {

@@ -7567,6 +7567,9 @@ components:
         by:
           type: string
           description: One of project, repository or tag. Defaults to project for **, tag for a name, and repository for other patterns.
+        countUntagged:
+          type: boolean
+          description: Also return untagged, which requires reading every selected manifest. Ignored if digest is set.
         digest:
           type: string
           description: If set, only the total of this image in one repository is returned. It includes platforms, but not referrers.
@@ -7596,6 +7599,10 @@ components:
         total:
           allOf: [{$ref: '#/components/schemas/pontoon.admin.v1.Space'}]
           description: This and the following fields are set only in the last message. The total counts each blob once.
+        untagged:
+          type: string
+          format: int64
+          description: The bytes of total.size that no tag in the selected repositories needs. Set only with count_untagged.
     pontoon.admin.v1.Member:
       type: object
       description: Member is a node that is in the Raft configuration or is asking to join.

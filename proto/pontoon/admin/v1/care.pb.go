@@ -323,7 +323,9 @@ type MeasureSpaceRequest struct {
 	// One of project, repository or tag. Defaults to project for **, tag for a name, and repository for other patterns.
 	By string `protobuf:"bytes,2,opt,name=by,proto3" json:"by,omitempty"`
 	// If set, only the total of this image in one repository is returned. It includes platforms, but not referrers.
-	Digest        string `protobuf:"bytes,3,opt,name=digest,proto3" json:"digest,omitempty"`
+	Digest string `protobuf:"bytes,3,opt,name=digest,proto3" json:"digest,omitempty"`
+	// Also return untagged, which requires reading every selected manifest. Ignored if digest is set.
+	CountUntagged bool `protobuf:"varint,4,opt,name=count_untagged,json=countUntagged,proto3" json:"count_untagged,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -379,6 +381,13 @@ func (x *MeasureSpaceRequest) GetDigest() string {
 	return ""
 }
 
+func (x *MeasureSpaceRequest) GetCountUntagged() bool {
+	if x != nil {
+		return x.CountUntagged
+	}
+	return false
+}
+
 // MeasureSpaceResponse is part of the result. The node sends empty messages while it is counting.
 type MeasureSpaceResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -391,7 +400,9 @@ type MeasureSpaceResponse struct {
 	// True if the caller may not pull from **, so that a deletion may free less than reported.
 	Partial bool `protobuf:"varint,5,opt,name=partial,proto3" json:"partial,omitempty"`
 	// One sentence for each condition that delays freeing the bytes.
-	Notes         []string `protobuf:"bytes,6,rep,name=notes,proto3" json:"notes,omitempty"`
+	Notes []string `protobuf:"bytes,6,rep,name=notes,proto3" json:"notes,omitempty"`
+	// The bytes of total.size that no tag in the selected repositories needs. Set only with count_untagged.
+	Untagged      *int64 `protobuf:"varint,7,opt,name=untagged,proto3,oneof" json:"untagged,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -466,6 +477,13 @@ func (x *MeasureSpaceResponse) GetNotes() []string {
 		return x.Notes
 	}
 	return nil
+}
+
+func (x *MeasureSpaceResponse) GetUntagged() int64 {
+	if x != nil && x.Untagged != nil {
+		return *x.Untagged
+	}
+	return 0
 }
 
 // Space is the disk usage of blobs, in bytes. size = shared + held + frees.
@@ -756,18 +774,21 @@ const file_pontoon_admin_v1_care_proto_rawDesc = "" +
 	"\x11SetFreezeResponse\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x122\n" +
 	"\afreezes\x18\x02 \x03(\v2\x18.pontoon.admin.v1.FreezeR\afreezes\x12\x1a\n" +
-	"\bwarnings\x18\x03 \x03(\tR\bwarnings\"a\n" +
+	"\bwarnings\x18\x03 \x03(\tR\bwarnings\"\x88\x01\n" +
 	"\x13MeasureSpaceRequest\x12\"\n" +
 	"\frepositories\x18\x01 \x01(\tR\frepositories\x12\x0e\n" +
 	"\x02by\x18\x02 \x01(\tR\x02by\x12\x16\n" +
-	"\x06digest\x18\x03 \x01(\tR\x06digest\"\xc8\x01\n" +
+	"\x06digest\x18\x03 \x01(\tR\x06digest\x12%\n" +
+	"\x0ecount_untagged\x18\x04 \x01(\bR\rcountUntagged\"\xf6\x01\n" +
 	"\x14MeasureSpaceResponse\x12+\n" +
 	"\x04rows\x18\x01 \x03(\v2\x17.pontoon.admin.v1.SpaceR\x04rows\x12-\n" +
 	"\x05total\x18\x02 \x01(\v2\x17.pontoon.admin.v1.SpaceR\x05total\x12\x14\n" +
 	"\x05index\x18\x03 \x01(\x04R\x05index\x12\x0e\n" +
 	"\x02by\x18\x04 \x01(\tR\x02by\x12\x18\n" +
 	"\apartial\x18\x05 \x01(\bR\apartial\x12\x14\n" +
-	"\x05notes\x18\x06 \x03(\tR\x05notes\"\x87\x01\n" +
+	"\x05notes\x18\x06 \x03(\tR\x05notes\x12\x1f\n" +
+	"\buntagged\x18\a \x01(\x03H\x00R\buntagged\x88\x01\x01B\v\n" +
+	"\t_untagged\"\x87\x01\n" +
 	"\x05Space\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04size\x18\x02 \x01(\x03R\x04size\x12\x16\n" +
@@ -856,6 +877,7 @@ func file_pontoon_admin_v1_care_proto_init() {
 		return
 	}
 	file_pontoon_admin_v1_history_proto_init()
+	file_pontoon_admin_v1_care_proto_msgTypes[6].OneofWrappers = []any{}
 	file_pontoon_admin_v1_care_proto_msgTypes[8].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
