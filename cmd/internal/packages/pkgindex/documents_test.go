@@ -7,6 +7,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/pontoon-registry/pontoon/meta"
 )
 
 func components(list string) string { return `{"bomFormat":"CycloneDX","components":[` + list + "]}" }
@@ -175,5 +177,15 @@ func TestAnIndexOfAnotherReleaseIsRebuiltWithoutAProblem(t *testing.T) {
 		if stats := r.index.Stats(); stats.Documents != 1 || stats.Rebuilds != 0 {
 			r.Errorf("got %+v, want one document read again, and no damage", stats)
 		}
+	})
+}
+
+func TestAnArtifactReportsWhyItsSBOMIsNotListed(t *testing.T) {
+	simulate(t, func(r *registry) {
+		layer := describeText("application/vnd.cncf.helm.chart.content.v1.tar+gzip", "chart")
+		config := describeText("application/vnd.cncf.helm.config.v1+json", "{}")
+		chart := r.push("app", "1.0.0", meta.MediaTypeImage, fmt.Sprintf(`"config":%s,"layers":[%s]`, config, layer))
+		r.attach("app", chart, bom("redis"))
+		r.shows(chart, "charts and other artifacts")
 	})
 }

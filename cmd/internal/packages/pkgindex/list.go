@@ -15,6 +15,8 @@ import (
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 )
 
+const problemNoImage = "the manifest has no container image, and the SBOMs of charts and other artifacts are not indexed"
+
 // List returns a page of at most size packages of the image d, and all its documents. It does not check permissions.
 func (x *Index) List(
 	ctx context.Context, v *meta.View, d meta.Digest, req *adminv1.ListPackagesRequest, size int,
@@ -40,6 +42,9 @@ func (x *Index) List(
 		}
 		if !slices.ContainsFunc(out.GetDocuments(), func(d *adminv1.PackageDocument) bool { return d.GetSource() != "" }) {
 			out.Documents = nil // no platform has a list
+		}
+		if len(platforms) == 0 {
+			out.Documents = []*adminv1.PackageDocument{{Image: d.String(), Problem: problemNoImage}}
 		}
 		packages, more := r.firstPackages(ids, size, func(p sbom.Package) bool {
 			return sbom.Compare(p, after) > 0 && strings.Contains(strings.ToLower(p.Name+"\n"+p.Source+"\n"+p.PURL+"\n"+p.License), text)
