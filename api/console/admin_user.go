@@ -94,14 +94,13 @@ func userSessions(sessions []*adminv1.UserSession) *table {
 func (c *Console) userState(v *visit, at place) (*page, error) {
 	name := entryName(v)
 	subject, back := policy.KindUser+name, at.link("show", "name", name)
-	done := func(warnings []string) error { return v.doneWith(at.URL, warnings, "admin.saved", name) }
 	if v.query("enable") == "" {
 		return c.offboardingPage(v, offboardingForm{
 			title:   v.text("admin.user.disable.title", name),
 			intro:   group{paragraph(tr("admin.user.disable.help")), when(subject == v.user.Subject, note(warn, tr("admin.user.self")))},
 			request: &adminv1.OffboardRequest{Subject: subject, Action: adminv1.OffboardAction_OFFBOARD_ACTION_DISABLE},
 			form:    &inputForm{ID: "set-state", Key: "admin.user.disable", Danger: true, Cancel: back},
-			done:    done,
+			done:    func(warnings []string) error { return v.doneWith(at.URL, warnings, "offboard.disabled", name) },
 		})
 	}
 	return &page{Title: v.text("admin.user.enable.title", name), Body: []element{
@@ -111,7 +110,7 @@ func (c *Console) userState(v *visit, at place) (*page, error) {
 			if err != nil {
 				return err
 			}
-			return done(res.GetWarnings())
+			return v.doneWith(at.URL, sentences(res.GetWarnings()), "admin.saved", name)
 		}},
 	}}, nil
 }

@@ -71,3 +71,20 @@ func TestAnAnonymousVisitorLearnsThatAProjectIsACache(t *testing.T) {
 	createCache(s, "hub/**")
 	s.get("/ui/projects/hub").has("This is a pull-through cache", "docker pull")
 }
+
+func TestAUserWithoutARoleIsNotAdvisedToPush(t *testing.T) {
+	g := newLoginHarness(t)
+	g.grant("user:ann", "admin", "shop/**")
+	g.logIn("ben").get(home).lacks("docker push")
+	g.command(`create_project {project: "hub" public: true}`)
+	g.get("/ui/projects/hub").has("you need a role")
+}
+
+func TestARepositorySuggestsLatestBeforeANewerTag(t *testing.T) {
+	s := newImageFixture(t)
+	s.plain("shop/app", "a", "latest")
+	s.plain("shop/app", "b", "dev")
+	page := s.get("/ui/repositories/shop/app")
+	page.has("shop/app:latest")
+	page.lacks("shop/app:dev")
+}

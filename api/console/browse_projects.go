@@ -83,6 +83,8 @@ type imageAdvice struct {
 	// Cache is true in a pull-through cache.
 	Cache      bool
 	Push, Pull string
+	// NeedsRole is true if only the lack of a permission prevents a push.
+	NeedsRole bool
 }
 
 // Key returns the key of the advice's text, whose argument is the command.
@@ -92,6 +94,8 @@ func (a imageAdvice) Key() string {
 		return "look.none.push_help"
 	case a.Pull != "":
 		return "look.none.pull_help"
+	case a.NeedsRole:
+		return "look.none.role_help"
 	}
 	return "look.none.closed_help"
 }
@@ -102,7 +106,7 @@ func (a imageAdvice) Command() string { return cmp.Or(a.Push, a.Pull) }
 // imageAdvice returns the advice for a repository or pattern. example is the repository in the suggested command.
 func (c *Console) imageAdvice(v *visit, repositories, example string, frozen bool) imageAdvice {
 	// After an error, the advice is to push.
-	res, _ := invoke(v, c.api.Access.ListVerbs, &adminv1.ListVerbsRequest{Repositories: repositories})
+	res, err := invoke(v, c.api.Access.ListVerbs, &adminv1.ListVerbsRequest{Repositories: repositories})
 	host, _ := c.registry(v)
 	image := suggest.ShellWord(host + "/" + example + ":TAG")
 	switch {
@@ -110,6 +114,8 @@ func (c *Console) imageAdvice(v *visit, repositories, example string, frozen boo
 		return imageAdvice{Cache: res.GetProxied()}
 	case res.GetProxied():
 		return imageAdvice{Cache: true, Pull: "docker pull " + image}
+	case err == nil && !verbs(res.GetVerbs()).Has("push"):
+		return imageAdvice{NeedsRole: true}
 	}
 	return imageAdvice{Push: "docker push " + image}
 }

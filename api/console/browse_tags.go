@@ -24,7 +24,7 @@ type repositoryHead struct {
 	FreezeProblem *problem
 	// Tab is "tags", "manifests" or "readme".
 	Tab string
-	// Pull is the command for the newest tag. It is empty if there is no tag, or if the visitor may not pull.
+	// Pull is the command for latest, or else for the newest tag. It is empty if there is no tag, or if the visitor may not pull.
 	Pull       string
 	MayMeasure bool
 }
@@ -34,12 +34,17 @@ func (c *Console) repositoryHead(v *visit, tab string, res *adminv1.ListTagsResp
 	head := repositoryHead{Repository: repositoryName(name), Stats: res.GetRepository(), Permissions: res.GetVerbs(), Tab: tab}
 	head.Freezes, head.FreezeProblem = c.coveringFreezes(v, name)
 	if head.Permissions.Has("pull") {
-		head.Pull, head.MayMeasure = c.newestPullCommand(v, head.Repository), !v.user.anonymous()
+		head.Pull, head.MayMeasure = c.suggestedPullCommand(v, head.Repository), !v.user.anonymous()
 	}
 	return head
 }
 
-func (c *Console) newestPullCommand(v *visit, repository repositoryName) string {
+func (c *Console) suggestedPullCommand(v *visit, repository repositoryName) string {
+	const latest = "latest"
+	image, err := invoke(v, c.api.Browse.DescribeImage, &adminv1.DescribeImageRequest{Repository: repository.Name(), Reference: latest})
+	if err == nil {
+		return c.pullable(v, repository, latest, image.GetTag().GetDigest(), image.GetOutline()).command(chosenTool(v)).Line
+	}
 	res, _ := invoke(v, c.api.Repository.ListTags, &adminv1.ListTagsRequest{ // after an error, each tag still has its command
 		Repository: repository.Name(), Order: adminv1.Order_ORDER_NEWEST, PageSize: 1, Outlines: true, WithoutAttached: true,
 	})

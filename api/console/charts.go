@@ -78,7 +78,7 @@ func (c *Console) charts(v *visit, project string) *charts {
 	if project == "" {
 		out.byProject(v, res)
 	} else {
-		out.Series = []chartSeries{{Name: v.text("charts.used")}, {Name: v.text("charts.held")}}
+		out.Series = []chartSeries{{Name: v.text("charts.used")}, {Name: v.text("charts.held"), Class: trashClass}}
 		out.drawStorage(res.GetDays(), func(i int) []int64 { return []int64{res.GetDays()[i].GetUsed(), res.GetDays()[i].GetHeld()} })
 	}
 	out.drawPulls(res.GetDays()[max(0, len(res.GetDays())-pullDays):])

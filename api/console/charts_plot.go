@@ -16,6 +16,8 @@ const (
 	barShare = 0.8
 	// othersClass is the CSS class of the "others" series.
 	othersClass = "s7"
+	// trashClass is the CSS class of the trash, in the chart and in the bar of the Storage page.
+	trashClass = "s2"
 )
 
 // stack is one stacked bar, with its parts from the bottom up.

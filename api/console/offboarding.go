@@ -2,6 +2,7 @@ package console
 
 import (
 	"slices"
+	"strings"
 
 	"google.golang.org/protobuf/proto"
 
@@ -47,9 +48,25 @@ func (c *Console) offboardingPage(v *visit, o offboardingForm) (*page, error) {
 			return err
 		}
 		// A notice has little room, so it omits what this page has shown.
-		return o.done(slices.DeleteFunc(res.GetWarnings(), func(w string) bool { return slices.Contains(preview.GetWarnings(), w) }))
+		unseen := slices.DeleteFunc(res.GetWarnings(), func(w string) bool { return slices.Contains(preview.GetWarnings(), w) })
+		return o.done(sentences(unseen))
 	}
-	return &page{Title: o.title, Body: []element{o.intro, warnings(preview.GetWarnings()), objects, f}}, nil
+	return &page{Title: o.title, Body: []element{o.intro, warnings(sentences(preview.GetWarnings())), objects, f}}, nil
+}
+
+// sentences capitalizes and punctuates the API's warnings about a user. A leading subject, such as user:ann, keeps its case.
+func sentences(messages []string) (out []string) {
+	for _, message := range messages {
+		first, _, _ := strings.Cut(message, " ")
+		if first != "" && !strings.ContainsFunc(first, func(r rune) bool { return r < 'a' || r > 'z' }) {
+			message = strings.ToUpper(message[:1]) + message[1:]
+		}
+		if !strings.HasSuffix(message, "?") && !strings.HasSuffix(message, ".") {
+			message += "."
+		}
+		out = append(out, message)
+	}
+	return out
 }
 
 // dependentTable lists the objects that depend on a user. stateKey is the translation key of the last column.

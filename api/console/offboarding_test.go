@@ -24,7 +24,7 @@ func TestOffboardingFromTheUsersPage(t *testing.T) {
 	confirm := d.click(user, "Disable")
 	confirm.has("Webhook user:ben Stops", "Robot secret user:ben Keeps access")
 	d.submit(confirm.form("set-state", "hand_over", "nobody")).wantStatus(http.StatusBadRequest)
-	d.submit(confirm.form("set-state", "hand_over", "ann")).has("robots with valid secrets")
+	d.submit(confirm.form("set-state", "hand_over", "ann")).has("Disabled ben", "Robots with valid secrets")
 	d.get(user.url).has("Webhook user:ann Active", "Console sessions None")
 	d.get("/ui/projects/shop/members").has("user:ben Disabled admin")
 }
@@ -35,7 +35,7 @@ func TestOffboardingAMemberRevokesOnlyWhatWasShown(t *testing.T) {
 	d.submit(d.get("/ui/robots/new?project=shop").form("create-robot", "name", "later"))
 	changed := d.submit(confirm.form("remove", "revoke", "on"))
 	changed.wantStatus(http.StatusConflict)
-	d.submit(changed.form("remove")).has("webhooks that stop")
+	d.submit(changed.form("remove")).has("Webhooks that stop")
 
 	user := d.logIn("root").get("/ui/admin/users/show?name=ben")
 	user.has("Webhook user:ben Stopped")

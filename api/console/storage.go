@@ -2,8 +2,11 @@ package console
 
 import (
 	"cmp"
+	"net/http"
 	"strconv"
 	"strings"
+
+	"connectrpc.com/connect"
 
 	"github.com/pontoon-registry/pontoon/meta"
 	"github.com/pontoon-registry/pontoon/meta/policy"
@@ -22,8 +25,6 @@ const (
 type measurement struct {
 	*adminv1.MeasureSpaceResponse
 	pager pager
-	// untagged is the size of the layers that only untagged images use. It is known only for a measurement by tag.
-	untagged int64
 }
 
 // storage shows what uses the space of the registry, a project or a repository. It makes the same calls as `pontoon du`,
@@ -40,23 +41,36 @@ func (c *Console) storage(v *visit, _ place) (*page, error) {
 		},
 	)}}
 	if sizes := c.projectSizes(v); sizes != nil {
-		p.Body = append(p.Body, note(info, tr("space.counted")), sizes)
+		p.Body = append(p.Body, note(info, tr("space.counted")), sizes, c.storageGrowth(v, in))
 		return p, nil
 	}
-	m, err := c.measureSpace(v, in)
-	if err != nil { // keep the filters, and the section for auditors, who may not measure
+	m, err := c.measureSpace(v, in, true)
+	if hasCode(err, connect.CodeOutOfRange) { // too many links between manifests to find the untagged images
+		m, err = c.measureSpace(v, in, false)
+	}
+	pending := c.readPendingDeletion(v, in)
+	if in.Text() == policy.ProjectPattern(meta.ProjectOf("")) {
+		p.Body = append(p.Body, hint(tr("space.bare_names")))
+	}
+	if err != nil { // keep the filters, and the sections for auditors, who may not measure
 		p.Body = append(p.Body, v.problem(err))
 	} else {
-		p.Body = append(p.Body, m.summary(), m.table(), hint(tr("space.columns")), c.otherSizes(v, in, m))
-		p.Actions = []action{
-			{Key: "space.browse", Icon: "folder", Href: in.Home()},
-			{Key: "look.to.trash", Icon: "undo", Href: link("/ui/trash", "repositories", in.Text())},
-		}
+		p.Body = append(p.Body, c.storageSummary(v, in, m, pending), m.table(), hint(tr("space.columns")))
+		p.Actions = []action{{Key: "space.browse", Icon: "folder", Href: in.Home()}}
 	}
-	if in == policy.Everything && v.mayReview(policy.Everything) {
-		p.Body = append(p.Body, c.keptSpace(v))
-	}
+	p.Body = append(p.Body, c.storageGrowth(v, in), pending.details())
 	return p, nil
+}
+
+// storageGrowth charts the usage history of the registry or a project. It returns nil for other scopes, which have no history, and
+// if the visitor may not read the history.
+func (c *Console) storageGrowth(v *visit, in scope) element {
+	project := policy.CommonProject(in.Text())
+	if in != policy.Everything && in.Text() != policy.ProjectPattern(project) {
+		return nil
+	}
+	history := c.charts(v, project)
+	return when(history.Problem == nil || history.Problem.Status != http.StatusForbidden, partOf("growth", history))
 }
 
 // projectSizes lists the largest projects from their usage counters, because a measurement reads every layer. It returns nil if the
@@ -85,18 +99,15 @@ func (c *Console) projectSizes(v *visit) element {
 	return t
 }
 
-func (c *Console) measureSpace(v *visit, in scope) (m measurement, err error) {
+func (c *Console) measureSpace(v *visit, in scope, countUntagged bool) (m measurement, err error) {
 	from, _ := strconv.ParseUint(v.query("page"), 10, 31) // an invalid offset selects the first page
 	first, seen := int(from), 0
 	var rows []*adminv1.Space
-	req := &adminv1.MeasureSpaceRequest{Repositories: in.Text(), By: v.query("by")}
+	req := &adminv1.MeasureSpaceRequest{Repositories: in.Text(), By: v.query("by"), CountUntagged: countUntagged}
 	err = invokeStream(v, c.api.Care.MeasureSpace, req, func(res *adminv1.MeasureSpaceResponse) bool {
 		for _, row := range res.GetRows() {
 			if seen >= first && len(rows) < listRows {
 				rows = append(rows, row)
-			}
-			if strings.HasSuffix(row.GetName(), untaggedSuffix) {
-				m.untagged += row.GetHeld() + row.GetFrees()
 			}
 			seen++
 		}
@@ -114,32 +125,19 @@ func (c *Console) measureSpace(v *visit, in scope) (m measurement, err error) {
 	return m, err
 }
 
-func (m measurement) summary() element {
-	return group{
-		figures{
-			{"space.images", byteSize(m.GetTotal().GetSize())},
-			{"space.untagged.only", when(m.untagged > 0, byteSize(m.untagged))},
-			{"look.held", byteSize(m.GetTotal().GetTrash())},
-		},
-		when(m.untagged > 0, note(info, tr("space.untagged.help"))),
-		when(m.GetPartial(), hint(tr("space.partial"))),
-	}
-}
-
 func (m measurement) table() element {
 	t := &table{Key: "space.title", Empty: "space.none", Pager: m.pager, Columns: []column{
 		{Key: "space.by." + m.GetBy()},
 		{Key: "look.size", Number: true},
 		{Key: "space.shared", Number: true, Wide: true},
-		{Key: "space.kept", Number: true, Wide: true},
 		{Key: "space.frees", Number: true, Wide: true},
 		{Key: "look.held", Number: true, Wide: true},
 	}}
 	by := meta.Grain(m.GetBy())
 	for _, row := range m.GetRows() {
 		t.add("", []element{
-			spaceLink(by, row.GetName()), byteSize(row.GetSize()), byteSize(row.GetShared()), byteSize(row.GetHeld()),
-			byteSize(row.GetFrees()), when(by != meta.ByTag, byteSize(row.GetTrash())),
+			spaceLink(by, row.GetName()), byteSize(row.GetSize()), byteSize(row.GetShared()),
+			byteSize(row.GetHeld() + row.GetFrees()), when(by != meta.ByTag, byteSize(row.GetTrash())),
 		})
 	}
 	return t
@@ -159,63 +157,4 @@ func spaceLink(by meta.Grain, name string) element {
 		return anchor(link(storagePath, "by", string(meta.ByRepository)), plain(name))
 	}
 	return anchor(link(storagePath, "repositories", policy.ProjectPattern(name)), plain(name))
-}
-
-// otherSizes compares the measurement with the sizes that other pages and commands show. It omits a size that the visitor may not
-// read.
-func (c *Console) otherSizes(v *visit, in scope, m measurement) element {
-	var sizes facts
-	add := func(key string, size, measured int64) {
-		why := tr("space.same")
-		if size > measured {
-			why = tr(key+".help", byteSize(size-measured))
-		} else if size < measured {
-			why = tr("space.changed")
-		}
-		sizes = append(sizes, fact{key, group{badge(neutral, byteSize(size)), why}})
-	}
-	total := m.GetTotal()
-	add("space.du", total.GetSize(), total.GetSize())
-	project, isProject := strings.CutSuffix(in.Text(), "/**")
-	switch {
-	case in == policy.Everything && !m.GetPartial() && v.mayReview(policy.Everything):
-		if res, err := invoke(v, c.api.Usage.GetUsage, &adminv1.GetUsageRequest{Days: 1}); err == nil {
-			add("space.usage", res.GetDays()[0].GetUsed(), total.GetSize())
-			add("space.usage_trash", res.GetDays()[0].GetHeld(), total.GetTrash())
-		}
-	case isProject && project != meta.ProjectOf(""):
-		at, _ := c.projectPlace(v, project, "")
-		if quota := at.Project.GetQuota(); quota != nil && at.Permissions.Has(string(policy.Pull)) {
-			add("space.usage", quota.GetUsed(), total.GetSize())
-			add("space.usage_trash", quota.GetHeld(), total.GetTrash())
-			add("space.repositories", at.Project.GetBytes(), total.GetSize())
-		}
-	case in.IsLiteral():
-		if res, err := invoke(v, c.api.Repository.ListTags, &adminv1.ListTagsRequest{Repository: in.Text(), PageSize: 1}); err == nil {
-			add("space.repository", res.GetRepository().GetBytes(), total.GetSize())
-		}
-	}
-	notes := each(m.GetNotes(), func(text string) element { return hint(english(text)) })
-	return section{Title: tr("space.other"), Body: append([]element{sizes}, notes...)}
-}
-
-// keptSpace lists the reasons why the store keeps bytes that no tag needs.
-func (c *Console) keptSpace(v *visit) element {
-	res, err := invoke(v, c.api.Collection.GetCollection, &adminv1.GetCollectionRequest{Holds: true})
-	var holds facts
-	for _, h := range res.GetHolds() {
-		until := when(h.GetUntil() != nil, muted(tr("space.until", dated(h.GetUntil()))))
-		way := group{badge(neutral, byteSize(h.GetBytes())), english(h.GetWay())}
-		holds = append(holds, fact{"space.hold." + h.GetBy(), lines(way, until)})
-	}
-	return section{
-		Title: tr("space.holds"), Help: tr("space.holds.help"), Actions: []action{{Key: "tab.gc", Href: adminPath + "/gc"}},
-		Body: []element{
-			v.problem(err),
-			when(res.GetHoldsPartial(), note(warn, tr("space.holds.partial"))),
-			when(len(holds) > 0, holds),
-			when(len(holds) == 0 && err == nil, paragraph(tr("space.holds.none"))),
-			hint(tr("space.bucket")),
-		},
-	}
 }

@@ -46,7 +46,7 @@ func TestDailyWorkInABrowser(t *testing.T) {
 func (s *consoleCluster) tagsAndCopies(u *consoleUser) {
 	u.search("catalog", "base")
 	u.follow("shop/search")
-	if got := u.copyText("#pull-newest"); got != "docker pull "+s.BalancerAddr+"/shop/search:latest" {
+	if got := u.copyText("#pull-suggested"); got != "docker pull "+s.BalancerAddr+"/shop/search:latest" {
 		u.t.Errorf("the page starts with the command %q", got)
 	}
 	u.checkPage("repository")
@@ -139,6 +139,7 @@ func (s *consoleCluster) comparesSizes(u *consoleUser) {
 	}
 	n.MustCLI("manifest", "delete", repo+"@"+s.image(ann, repo, "deleted", "amd64", "deleted", nil).Digest, "--yes")
 	s.blob(ann, repo, harness.MediaLayer, harness.RandomBytes("unfinished", 70_000))
+	n.MustCLI("freeze", "delete", "odd/**") // gc status omits the untagged images of a frozen repository
 	cli := func(args ...string) (report sizeReport) {
 		harness.Must(t, json.Unmarshal([]byte(n.MustCLI(append(args, "-o", "json")...)), &report))
 		return report
@@ -155,41 +156,42 @@ func (s *consoleCluster) comparesSizes(u *consoleUser) {
 	var du sizeReport
 	expectDu := func(pattern string) {
 		du = cli("du", pattern)
-		expect("Images, tagged or not", du.Total.Size)
 		expect("In the trash", du.Total.Trash)
 		for _, row := range du.Rows {
-			expect(strings.TrimSuffix(row.Name, " (untagged)"), row.Size, row.Shared, row.Held, row.Frees)
+			expect(strings.TrimSuffix(row.Name, " (untagged)"), row.Size, row.Shared, row.Held+row.Frees)
 		}
 	}
 
 	u.follow("#to-storage")
 	expectDu("**")
-	usage := cli("usage", "--days", "1")
-	used := usage.Days[0].Used
-	expect("pontoon usage and quotas", used, used-du.Total.Size)
 	gc := cli("gc", "status")
 	held := map[string]int64{}
 	for _, h := range gc.Holds {
 		held[h.By] = h.Bytes
 	}
-	expect("Untagged images", held["untagged"])
-	expect("shared with untagged images", du.Total.Trash)
-	expect("shared with untagged images", held["trash"])
+	expect("Tagged", du.Total.Size-held["untagged"])
+	expect("Untagged", held["untagged"])
+	expect("In the trash", held["trash"])
+	expect("Awaiting deletion", held["grace"])
+	expect("Total:", du.Total.Size+du.Total.Trash+held["grace"])
+	u.expectText("Storage by day")
 	expect("Layers without an image", held["grace"])
 	u.checkPage("storage")
 
 	u.follow("prod")
 	expectDu("prod/**")
-	usage = cli("usage", "prod", "--days", "1")
-	expect("pontoon usage and quotas " + sizeText(usage.Days[0].Used) + " The same")
+	expect("In use", cli("usage", "prod", "--days", "1").Days[0].Used)
+	expect("Total:", du.Total.Size+du.Total.Trash)
 	u.checkPage("storage-project")
 
 	u.follow(repo)
 	expectDu(repo)
 	total, tagged := du.Total, du.Rows[1]
-	expect("only untagged images", total.Size-tagged.Size)
-	unused := total.Trash + 70_000
-	expect("Repository page", total.Size+unused, unused)
-	u.expectText("When a tag is overwritten")
+	expect("Tagged", tagged.Size)
+	expect("Untagged", total.Size-tagged.Size)
 	u.checkPage("storage-repository")
+
+	u.follow("#offer-rule")
+	u.expectText("overwritten-images", "A running image may be neither")
+	u.checkPage("storage-rule")
 }

@@ -54,7 +54,7 @@ func TestALateHandOverDeliversWhatWasPushedMeanwhile(t *testing.T) {
 	u.follow("#disable-user")
 	u.checkPage("offboarding-disable")
 	u.follow("#set-state")
-	u.expectText("replication rules that stop")
+	u.expectText("Replication rules that stop")
 	d.client("developer").PushTiny(t, "shop/late", "late")
 
 	u.open("/ui/admin/users/show?name=lead")

@@ -38,7 +38,7 @@ func TestTheManualsScreenshotsHaveContent(t *testing.T) {
 		{"denials", "developer", "/ui/denials", "v1.2.0"},
 		{"my-access", "developer", "/ui/projects/shop/access", "user:lead"},
 		{"copy", "lead", "/ui/copy?repository=shop/api&tag=v1.2.0&digest=" + harness.DigestOf(d.index("v1.2.0")), "Target project"},
-		{"storage", "admin", "/ui/storage", "pontoon usage"},
+		{"storage", "admin", "/ui/storage", "Awaiting deletion"},
 		{"members", "lead", "/ui/projects/shop/members", "maria"},
 		{"offboarding", "admin", "/ui/admin/users/state?name=lead", "shop/releases"},
 		{"robots", "lead", "/ui/projects/shop/robots", "deploy"},
