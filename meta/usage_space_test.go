@@ -166,9 +166,9 @@ func TestSpaceOfTaggedReferrersAndDeletedRepositories(t *testing.T) {
 			t.Errorf("got %v, %v; want %s", rows, err, want)
 		}
 	}
-	is("", ByTag, "[{r:t 5 0 0 0} {r:note 0 0 0 0}]")
+	is("", ByTag, "[{r:t 5 0 0 0 0} {r:note 0 0 0 0 0}]")
 	s.must("delete-repo repo=r limit=100")
-	is("", ByRepository, "[{r 0 0 0 5}]")
+	is("", ByRepository, "[{r 0 0 0 5 0}]")
 	is("user:v", ByRepository, "[]")
 }
 
