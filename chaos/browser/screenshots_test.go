@@ -27,6 +27,7 @@ var manualImages = flag.String("browser.images", "", "the folder that gets the m
 func TestTheManualsScreenshotsHaveContent(t *testing.T) {
 	d := startSampleDemo(t)
 	d.addIntegrations()
+	d.addUnusedLayers()
 	d.addActivity()
 	folder := cmp.Or(*manualImages, t.TempDir())
 	c := newChromium(t, harness.NewCA(t).Cert)
@@ -91,7 +92,7 @@ type sampleDemo struct {
 	accounts    map[string]harness.Account
 }
 
-// startSampleDemo runs the demo, and restarts its nodes with the settings that it lacks: a scanner, backups and egress to loopback.
+// startSampleDemo runs the demo, and restarts its nodes with the settings that it lacks: backups and egress to loopback.
 func startSampleDemo(t *testing.T) *sampleDemo {
 	t.Helper()
 	logs := harness.LogDir(t)
@@ -116,9 +117,7 @@ func startSampleDemo(t *testing.T) *sampleDemo {
 	harness.Must(t, err)
 	d.url = "http://" + regexp.MustCompile(`http:\s+addr: (\S+)`).FindStringSubmatch(string(first))[1]
 
-	settings := harness.LoopbackProxyConfig + fmt.Sprintf(`backup: {enabled: true, directory: %q}
-scan: {scanners: [{name: sample, command: [sh, %q], repositories: [shop/**]}]}
-`, t.TempDir(), d.writeScanner())
+	settings := harness.LoopbackProxyConfig + fmt.Sprintf("backup: {enabled: true, directory: %q}\n", t.TempDir())
 	harness.Must(t, demo.Terminate(time.Minute))
 	for _, name := range []string{"node1", "node2", "node3"} {
 		file := filepath.Join(dir, name+".yml")
@@ -131,16 +130,6 @@ scan: {scanners: [{name: sample, command: [sh, %q], repositories: [shop/**]}]}
 		return harness.NewClient(d.url).Check(t.Context(), http.StatusOK, http.MethodGet, "/readyz")
 	})
 	return d
-}
-
-// writeScanner returns the path of a script that reports the canned vulnerabilities for the oldest release, and none for other images.
-func (d *sampleDemo) writeScanner() string {
-	script := filepath.Join(d.t.TempDir(), "scan")
-	harness.ReplaceFile(d.t, script, fmt.Sprintf(`case '%s' in
-*"$PONTOON_SCAN_DIGEST"*) sh %[2]q ;;
-*) sh %[2]q | sed 's/"vulnerabilities": *\[.*\]/"vulnerabilities":[]/' ;;
-esac`, d.index("v1.0.0"), cannedScanner(d.t)))
-	return script
 }
 
 // index returns the image index of a tag of shop/api.
@@ -189,6 +178,19 @@ func (d *sampleDemo) pull(account, repo, tag string) {
 		_, err := d.client(account).PullImage(d.t.Context(), repo, tag)
 		harness.Must(d.t, err)
 	}
+}
+
+// addUnusedLayers fills the parts of the Storage page that no tag needs.
+func (d *sampleDemo) addUnusedLayers() {
+	const repo = "demo/nightly"
+	admin, images := d.client("admin"), harness.NewImageSet(d.t)
+	for i := range 16 {
+		image := images.PushImage(admin, repo, "latest", fmt.Sprint("build-", i))
+		if i < 4 {
+			d.run("manifest delete --yes", repo+"@"+image.Digest)
+		}
+	}
+	harness.Must(d.t, admin.PushBlob(d.t.Context(), repo, harness.RandomBytes("unfinished", 700_000)))
 }
 
 // addActivity adds members, rules, pushes, pulls and denied requests to the project shop, and takes a backup.

@@ -20,7 +20,7 @@ func TestALeadFindsVulnerabilitiesAndPackages(t *testing.T) {
 	u.open("/ui/login")
 	u.logIn(d.accounts["lead"])
 
-	u.reloadUntil("/ui/security", "Most vulnerable images 2")
+	u.reloadUntil("/ui/security", "Most vulnerable images 10")
 	u.expectText("CVSS 10.0", "Most widespread vulnerabilities 5")
 	u.checkPage("overview")
 	u.press("[name=fixable]")
