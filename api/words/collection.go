@@ -140,7 +140,7 @@ var holdDescriptions = map[string]string{
 	"untagged": "manifests without a tag",
 	"grace":    "layers that no manifest needs",
 	"upload":   "open uploads",
-	"delay":    "deleted layers within gc.delay",
+	"delay":    "layers marked for deletion",
 	"backup":   "deleted layers that a backup may need",
 	"epoch":    "deleted layers that another cluster wrote",
 	"leftover": "leftovers of a crash, an earlier release or another copy of this cluster",

@@ -21,7 +21,8 @@ const (
 	HeldGrace Holder = "grace"
 	// HeldUpload covers the data of open uploads.
 	HeldUpload Holder = "upload"
-	// HeldDelay covers keys marked for deletion during the deletion delay, in which clients may still be reading them.
+	// HeldDelay covers keys marked for deletion during the deletion delay, in which clients may still be reading them,
+	// and afterwards until the next cycle.
 	HeldDelay Holder = "delay"
 	// HeldBackup covers keys marked for deletion that a backup needs.
 	HeldBackup Holder = "backup"
@@ -197,8 +198,8 @@ func (hc *holdCounter) countCondemned(ctx context.Context) error {
 			case row.Stay.Backup != "":
 				hc.add(HeldBackup, row.GetSize(), 0)
 			case row.Stay.Leftover: // countLeftovers has it.
-			case !row.Stay.IsDue():
-				hc.add(HeldDelay, row.GetSize(), time.Duration(row.Stay.Until-page.clock))
+			default:
+				hc.add(HeldDelay, row.GetSize(), max(0, time.Duration(row.Stay.Until-page.clock)))
 			}
 		}
 		at, done = page.next, page.done

@@ -96,6 +96,11 @@ func TestHoldsReportsDeletionDelayAndBackups(t *testing.T) {
 		if got := w.formatHolds(); !strings.HasPrefix(got, "delay 1 5 ") {
 			t.Errorf("condemned: got %q", got)
 		}
+		time.Sleep(25 * time.Hour)
+		w.request()
+		if got := w.formatHolds(); got != "delay 1 5" {
+			t.Errorf("due, but not yet deleted: got %q", got)
+		}
 		id := strings.Repeat("a", 32)
 		index := w.propose(&metav1.Command{Kind: &metav1.Command_OpenBackup{OpenBackup: &metav1.OpenBackup{Id: id, Place: "backup"}}}).GetIndex()
 		w.propose(&metav1.Command{Kind: &metav1.Command_CompleteBackup{CompleteBackup: &metav1.CompleteBackup{

@@ -259,7 +259,8 @@ func (g *Collector) howToFree(holder gc.Holder) string {
 		if g.cfg.Untagged {
 			return "deleted by garbage collection after gc.grace (gc.untagged)"
 		}
-		return "pin the images that you deploy by digest, then run `pontoon manifest prune '**'` or add a retention rule"
+		return "pin the images that you deploy by digest, then run `pontoon manifest prune '**' --dry-run` or add a retention rule; " +
+			"for images that never had a tag, use `pontoon manifest delete` or gc.untagged"
 	case gc.HeldTrash:
 		return "collected after trash.keep, or after `pontoon trash empty`"
 	case gc.HeldGrace:
