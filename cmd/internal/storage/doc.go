@@ -15,7 +15,8 @@
 //     a member's clients, scans and indexing in its own stores. Later lines wrap earlier lines. Instead of the second half, a standby
 //     has [Set.ForStandbyClients] in the same file, and an imported store has only the fallback to the replica in [Member.Source].
 //  3. If it needs a setting, add a field to stackConfig. store.go fills that in for the cluster's stores, and legacy.go for
-//     imported stores. Settings are declared in cmd/config.
+//     imported stores. The second half has clientConfig instead, which clients.go and regions_write.go fill in.
+//     Settings are declared in cmd/config.
 //  4. Test it through decorate, as in decorators_test.go: go test ./cmd/internal/storage -run Decorators
 //
 // # Guarantees

@@ -133,6 +133,10 @@ func AddNodeLoss(p *adminv1.Protection, members []*adminv1.Member, tolerance int
 		l.Survivable, l.AtRisk, l.Detail = true, durationpb.New(0), "the other nodes continue"
 	case len(members) > 1 && len(unhealthy) > 0:
 		l.Detail, l.Advice = "the registry stops accepting pushes", strings.Join(unhealthy, ", ")
+		hasLeaderContact := slices.ContainsFunc(members, func(m *adminv1.Member) bool { return m.GetLastContact() != nil })
+		if tolerance < 0 && !hasLeaderContact { // Without a leader, the surviving nodes look unhealthy too.
+			l.Advice = "start or reconnect the unreachable nodes; if they are lost for good, see `pontoon cluster recover --help`"
+		}
 	default:
 		l = asLoss(lossOfNode, disks, "recoverable with downtime; "+disks.GetDetail())
 	}
