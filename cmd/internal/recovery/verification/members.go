@@ -133,8 +133,7 @@ func AddNodeLoss(p *adminv1.Protection, members []*adminv1.Member, tolerance int
 		l.Survivable, l.AtRisk, l.Detail = true, durationpb.New(0), "the other nodes continue"
 	case len(members) > 1 && len(unhealthy) > 0:
 		l.Detail, l.Advice = "the registry stops accepting pushes", strings.Join(unhealthy, ", ")
-		hasLeaderContact := slices.ContainsFunc(members, func(m *adminv1.Member) bool { return m.GetLastContact() != nil })
-		if tolerance < 0 && !hasLeaderContact { // Without a leader, the surviving nodes look unhealthy too.
+		if tolerance < 0 && !slices.ContainsFunc(members, (*adminv1.Member).GetLeader) { // Without a leader, the surviving nodes look unhealthy too.
 			l.Advice = "start or reconnect the unreachable nodes; if they are lost for good, see `pontoon cluster recover --help`"
 		}
 	default:

@@ -198,7 +198,8 @@ func TestBackupsOnTheDataDiskOfTheOnlyMemberAreAtRisk(t *testing.T) {
 
 func TestWithoutAQuorumTheSurvivorNeedsNoRepair(t *testing.T) {
 	p := &adminv1.Protection{Losses: []*adminv1.Loss{{Kind: lossOfDisks}}}
-	AddNodeLoss(p, []*adminv1.Member{{Name: "survivor", Voter: true, Reachable: true}, {Voter: true}, {Voter: true}}, -1, Separate)
+	survivor := &adminv1.Member{Name: "survivor", Voter: true, Reachable: true, LastContact: durationpb.New(time.Hour)}
+	AddNodeLoss(p, []*adminv1.Member{survivor, {Voter: true}, {Voter: true}}, -1, Separate)
 	if advice := p.GetLosses()[0].GetAdvice(); strings.Contains(advice, "survivor") || !strings.Contains(advice, "cluster recover") {
 		t.Errorf("got %q", advice)
 	}
