@@ -133,7 +133,7 @@ func AddNodeLoss(p *adminv1.Protection, members []*adminv1.Member, tolerance int
 		l.Survivable, l.AtRisk, l.Detail = true, durationpb.New(0), "the other nodes continue"
 	case len(members) > 1 && len(unhealthy) > 0:
 		l.Detail, l.Advice = "the registry stops accepting pushes", strings.Join(unhealthy, ", ")
-		if tolerance < 0 && !slices.ContainsFunc(members, (*adminv1.Member).GetLeader) { // Without a leader, the surviving nodes look unhealthy too.
+		if tolerance < 0 && !slices.ContainsFunc(members, (*adminv1.Member).GetLeader) { // The survivors also look unhealthy.
 			l.Advice = "start or reconnect the unreachable nodes; if they are lost for good, see `pontoon cluster recover --help`"
 		}
 	default:
