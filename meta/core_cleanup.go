@@ -242,7 +242,11 @@ func (r *rows) referrersOf(repository string, subject Digest) (out []Digest) {
 }
 
 // tidy runs a batch of due cleanup tasks and backfills or, if a project is given, evicts trash that exceeds its quota.
+// If rows are listed, it applies a step of an ExpiryScan.
 func (t *txn) tidy(c *metav1.Tidy) (*metav1.Result, error) {
+	if listsRows(c) && t.system.GetVersion() >= version12 {
+		return nil, t.expireRows(c)
+	}
 	if project := c.GetProject(); project != "" {
 		prefix := nameKey(nil, rangeMoved, project)
 		for ; t.work < cleanupStep && t.trashOverQuota(project); t.work++ {

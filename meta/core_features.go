@@ -61,6 +61,7 @@ const NewestVersion = 12
 //	   the issuers of links and of the logins of remotes; restores keep mirrors and webhooks revoked
 //	   security settings for standbys, which a failover keeps; webhooks behind an HTTP proxy
 //	   user names are reserved, and roles and objects follow a renamed user
+//	   tag history and advisories expire
 const (
 	version1  = 1
 	version2  = 2

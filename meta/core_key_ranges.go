@@ -57,3 +57,21 @@ func rangeName(prefix byte) string {
 	}
 	return fmt.Sprintf("range %#02x", prefix)
 }
+
+// RangeSize is the number of rows in a key range, and the uncompressed length of their keys and values.
+type RangeSize struct{ Rows, Bytes int64 }
+
+// RangeSizes reads all rows, and returns the size of every key range by its name, including the empty ranges.
+func (v *View) RangeSizes() (map[string]RangeSize, error) {
+	sizes := map[string]RangeSize{}
+	for _, r := range keyRanges() {
+		var size RangeSize
+		v.scan(prefixKey(nil, r.prefix), nil, func(k, value []byte) bool {
+			size.Rows++
+			size.Bytes += int64(len(k) + len(value))
+			return true
+		})
+		sizes[r.name] = size
+	}
+	return sizes, v.err
+}

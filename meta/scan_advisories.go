@@ -8,8 +8,7 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// The score and description of a vulnerability are stored once for each scanner, because thousands of images share them. Like
-// the time at which it was first seen, they are never deleted.
+// The score and description of a vulnerability are stored once for each scanner, because thousands of images share them.
 
 const rangeAdvisory byte = 0xcc // name scanner, name id -> Advisory
 
@@ -66,6 +65,9 @@ func (v *View) PlanAdvisories(scanner string, found []*metav1.Advisory) (steps [
 		}
 		seen[id] = true
 		a = &metav1.Advisory{Id: id, CvssTenths: a.GetCvssTenths(), Description: Line(a.GetDescription(), maxAdvisoryText)}
+		if v.system.GetVersion() >= version12 {
+			a.UsedPeriod = advisoryPeriod(v.now())
+		}
 		stored, _ := v.Advisory(scanner, id) // the error is kept in v.err
 		if !proto.Equal(a, stored) {
 			changed = append(changed, a)

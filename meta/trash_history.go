@@ -52,7 +52,7 @@ var historyFeature = feature{
 
 // Tag history has an entry for each former value of a tag. During its trash window, the entry claims its manifest: if the
 // manifest is deleted from the repository, it is kept in the trash (trash.go). After the window the entry remains,
-// without a claim, as long as the repository exists.
+// without a claim, until it expires (trash_history_expiry.go) or the repository is deleted.
 //
 //	current value ── moved, deleted ──► entry with a claim ── window ends, quota, emptied ──► released entry
 //

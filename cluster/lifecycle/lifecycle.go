@@ -33,6 +33,9 @@ import (
 // pollInterval is how often Tidy and Retain check the local state for due work.
 const pollInterval = 5 * time.Second
 
+// A scan for expired rows starts once in expiryInterval, and runs expirySteps steps in each poll.
+const expiryInterval, expirySteps = 24 * time.Hour, 20
+
 // maxRetryDelay limits the interval after errors.
 const maxRetryDelay = 30 * time.Second
 
@@ -44,8 +47,38 @@ type Keeper struct {
 	Now func() time.Time
 }
 
-// Tidy expires trash entries, pins and freezes, and enforces the trash quotas, until ctx is done.
-func (k Keeper) Tidy(ctx context.Context) error { return k.poll(ctx, pollInterval, k.tidy) }
+// Tidy expires trash entries, pins, freezes, tag history and advisories, and enforces the trash quotas, until ctx is done.
+func (k Keeper) Tidy(ctx context.Context) error {
+	scan, begun := &meta.ExpiryScan{}, time.Now()
+	return k.poll(ctx, pollInterval, func(ctx context.Context) error {
+		if scan.Done() && time.Since(begun) >= expiryInterval {
+			scan, begun = &meta.ExpiryScan{}, time.Now()
+		}
+		if err := k.tidy(ctx); err != nil {
+			return err
+		}
+		return k.expireRows(ctx, scan)
+	})
+}
+
+// expireRows continues a scan for a limited number of steps.
+func (k Keeper) expireRows(ctx context.Context, scan *meta.ExpiryScan) error {
+	throttle := pace.Rest(ctx)
+	for i := 0; i < expirySteps && !scan.Done(); i++ {
+		var step *metav1.Tidy
+		err := k.Ledger.View(ctx, meta.Read{Local: true}, func(v *meta.View) (err error) {
+			step, err = scan.Next(v)
+			return err
+		})
+		if step != nil {
+			_, err = k.propose(ctx, "trash", &metav1.Command{Kind: &metav1.Command_Tidy{Tidy: step}})
+		}
+		if err := cmp.Or(err, throttle()); err != nil {
+			return fmt.Errorf("expire tag history and advisories: %w", err)
+		}
+	}
+	return nil
+}
 
 // Retain runs retention whenever it is due, until ctx is done.
 func (k Keeper) Retain(ctx context.Context) error {

@@ -812,9 +812,13 @@ func (x *EmptyTrash) GetValues() [][]byte {
 type Tidy struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// If set, Tidy instead releases the oldest values of moved tags while this project's trash exceeds its quota.
-	Project       string `protobuf:"bytes,1,opt,name=project,proto3" json:"project,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Project string `protobuf:"bytes,1,opt,name=project,proto3" json:"project,omitempty"`
+	// If either list is set, Tidy instead deletes the history entries and advisories with the expired keys, and marks the other
+	// advisories as used. Since version 12.
+	Expired        [][]byte `protobuf:"bytes,2,rep,name=expired,proto3" json:"expired,omitempty"`
+	UsedAdvisories [][]byte `protobuf:"bytes,3,rep,name=used_advisories,json=usedAdvisories,proto3" json:"used_advisories,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *Tidy) Reset() {
@@ -852,6 +856,20 @@ func (x *Tidy) GetProject() string {
 		return x.Project
 	}
 	return ""
+}
+
+func (x *Tidy) GetExpired() [][]byte {
+	if x != nil {
+		return x.Expired
+	}
+	return nil
+}
+
+func (x *Tidy) GetUsedAdvisories() [][]byte {
+	if x != nil {
+		return x.UsedAdvisories
+	}
+	return nil
 }
 
 // RetentionPolicy is a row of retention rules. The registry has one, and since version 10 each project may have one.
@@ -2111,9 +2129,11 @@ const file_pontoon_meta_v1_lifecycle_proto_rawDesc = "" +
 	"\n" +
 	"repository\x18\x01 \x01(\tR\n" +
 	"repository\x12\x16\n" +
-	"\x06values\x18\x02 \x03(\fR\x06values\" \n" +
+	"\x06values\x18\x02 \x03(\fR\x06values\"c\n" +
 	"\x04Tidy\x12\x18\n" +
-	"\aproject\x18\x01 \x01(\tR\aproject\"\x88\x01\n" +
+	"\aproject\x18\x01 \x01(\tR\aproject\x12\x18\n" +
+	"\aexpired\x18\x02 \x03(\fR\aexpired\x12'\n" +
+	"\x0fused_advisories\x18\x03 \x03(\fR\x0eusedAdvisories\"\x88\x01\n" +
 	"\x0fRetentionPolicy\x124\n" +
 	"\x05rules\x18\x01 \x03(\v2\x1e.pontoon.meta.v1.RetentionRuleR\x05rules\x12\x1a\n" +
 	"\bschedule\x18\x02 \x01(\tR\bschedule\x12#\n" +

@@ -1758,8 +1758,10 @@ type Advisory struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Id    string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
 	// Ten times the CVSS base score, or 0 if it is unknown.
-	CvssTenths    uint32 `protobuf:"varint,2,opt,name=cvss_tenths,json=cvssTenths,proto3" json:"cvss_tenths,omitempty"`
-	Description   string `protobuf:"bytes,3,opt,name=description,proto3" json:"description,omitempty"`
+	CvssTenths  uint32 `protobuf:"varint,2,opt,name=cvss_tenths,json=cvssTenths,proto3" json:"cvss_tenths,omitempty"`
+	Description string `protobuf:"bytes,3,opt,name=description,proto3" json:"description,omitempty"`
+	// The number of the last 30-day period of cluster time in which a report was known to list it. Since version 12.
+	UsedPeriod    int64 `protobuf:"varint,4,opt,name=used_period,json=usedPeriod,proto3" json:"used_period,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1813,6 +1815,13 @@ func (x *Advisory) GetDescription() string {
 		return x.Description
 	}
 	return ""
+}
+
+func (x *Advisory) GetUsedPeriod() int64 {
+	if x != nil {
+		return x.UsedPeriod
+	}
+	return 0
 }
 
 // PutAdvisories creates or replaces up to 1,000 advisories of a scanner. Since version 11.
@@ -2529,12 +2538,14 @@ const file_pontoon_meta_v1_verdict_proto_rawDesc = "" +
 	"\x06upload\x18\x04 \x01(\tR\x06upload\x12\x10\n" +
 	"\x03key\x18\x05 \x01(\tR\x03key\x12\x12\n" +
 	"\x04size\x18\x06 \x01(\x03R\x04size\x12\x17\n" +
-	"\x06copies\x18\x80\x05 \x03(\x04R\x06copies\"]\n" +
+	"\x06copies\x18\x80\x05 \x03(\x04R\x06copies\"~\n" +
 	"\bAdvisory\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x1f\n" +
 	"\vcvss_tenths\x18\x02 \x01(\rR\n" +
 	"cvssTenths\x12 \n" +
-	"\vdescription\x18\x03 \x01(\tR\vdescription\"d\n" +
+	"\vdescription\x18\x03 \x01(\tR\vdescription\x12\x1f\n" +
+	"\vused_period\x18\x04 \x01(\x03R\n" +
+	"usedPeriod\"d\n" +
 	"\rPutAdvisories\x12\x18\n" +
 	"\ascanner\x18\x01 \x01(\tR\ascanner\x129\n" +
 	"\n" +
