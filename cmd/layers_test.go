@@ -32,7 +32,7 @@ var allowedImports = map[string][]string{
 	"cluster":                            {"cluster/disk", "cluster/gossip", "cluster/ledger", "cluster/pace", "cluster/pulse", "cluster/raftlog", "cluster/refusal", "cluster/state", "cluster/transport", "cluster/trust", "meta", "meta/kv", "proto/*"},
 	"cluster/schedule":                   {"meta/units"},
 	"cluster/gc":                         {"cluster/pace", "cluster/schedule", "meta", "meta/kv", "blobs", "proto/*", "meta/units"},
-	"cluster/backup":                     {"cluster/pace", "cluster/schedule", "meta", "meta/kv", "blobs", "proto/*", "blobs/crypt", "blobs/fs", "blobs/paced", "cluster/disk"},
+	"cluster/backup":                     {"cluster/pace", "cluster/schedule", "meta", "meta/kv", "blobs", "proto/*", "blobs/crypt", "blobs/fs", "blobs/paced", "cluster/disk", "cluster/journal"},
 	"cluster/lifecycle":                  {"cluster/pace", "cluster/schedule", "meta", "meta/policy", "meta/retention", "proto/*"},
 	"cluster/census":                     {"cluster/pace", "meta", "proto/*"},
 	"cluster/follow":                     {"cluster/pace", "meta", "proto/*"},
@@ -179,7 +179,7 @@ var allowedTestImports = map[string][]string{
 	"cmd/internal/cli":                  {"chaos/slapd"},
 
 	"meta/internal/replay":                 {"meta/kv"},
-	"cmd/internal/testsupport/producttest": {"cmd/*", "cluster/signtest", "proto/*"},
+	"cmd/internal/testsupport/producttest": {"cmd/*", "cluster/signtest", "cluster/state", "meta", "meta/kv", "proto/*"},
 
 	"meta":                           {"blobs", "blobs/mem"},
 	"blobs/*":                        {"blobs/blobstest", "blobs/mem"},

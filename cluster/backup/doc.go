@@ -22,6 +22,8 @@
 //     available. A store that is new or has returned gets the objects that it lacks ([Regional]).
 //   - BACKUP-10: after another copy of the cluster has written to the archive, the log continues beyond a gap, with a new full
 //     backup. That deletes nothing, and a restore of the latest state reads no object of the other copy.
+//   - BACKUP-11: objects of another cluster are deleted only if an operator has deleted its epoch, and it has written nothing for
+//     [Config.KeepFor] and at least a week. Its audit records then expire, and its backups outlast them.
 //
 // # Non-guarantees
 //

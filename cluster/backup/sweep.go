@@ -59,7 +59,7 @@ func (k *Keeper) sweep(ctx context.Context) error {
 			return err
 		}
 	}
-	return nil
+	return k.sweepReplaced(ctx, s)
 }
 
 // recordMissing records the complete backups that are not in the archive, because its location was changed or it was

@@ -30,7 +30,8 @@ func newGCTakeOwnership(a *app) *cobra.Command {
 			"backup. Pulls continue in the meantime. Only layers that the replica lacks are marked as lost.\n\n" +
 			"Objects that the old cluster wrote are kept even after you delete their images here, because that cluster may still\n" +
 			"need them. Once it is gone, use --delete-epoch with its epoch. This deletes the objects of that epoch that were\n" +
-			"deleted here, and those that the old cluster received after the restore point. You cannot undo this.",
+			"deleted here, and those that the old cluster received after the restore point. You cannot undo this.\n" +
+			"The old cluster's backups and audit records then expire with this cluster's audit retention.",
 		Example: "  pontoon gc take-ownership --from 5a0c1f1e2d3b4a59 --dry-run\n" +
 			"  pontoon gc take-ownership --from 5a0c1f1e2d3b4a59 --yes\n" +
 			"  pontoon gc take-ownership --delete-epoch 6f1c2b3a --yes       # later, when you need nothing from the old cluster",
