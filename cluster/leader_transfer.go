@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -139,6 +140,7 @@ func (f transferFuture) Error() error {
 		if f.owner.stalled == nil {
 			f.owner.stalled = map[raft.ServerID]time.Time{}
 		}
+		maps.DeleteFunc(f.owner.stalled, func(_ raft.ServerID, at time.Time) bool { return time.Since(at) >= stalledTargetBackoff })
 		f.owner.stalled[f.target] = time.Now()
 	}
 	return err

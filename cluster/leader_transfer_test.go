@@ -329,3 +329,11 @@ func TestRemovalIsRetriedUntilOutcomeIsKnown(t *testing.T) {
 		}
 	})
 }
+
+func TestStalledTargetsAreRemovedAfterTheirBackoff(t *testing.T) {
+	owner := &leadershipTransfer{stalled: map[raft.ServerID]time.Time{"removed": time.Now().Add(-stalledTargetBackoff)}}
+	transferFuture{failedFuture{errors.New("leadership transfer timeout")}, "slow", owner}.Error()
+	if len(owner.stalled) != 1 || owner.stalled["slow"].IsZero() {
+		t.Errorf("got the stalled targets %v, expected only slow", owner.stalled)
+	}
+}

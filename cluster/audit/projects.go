@@ -3,6 +3,7 @@ package audit
 import (
 	"context"
 	"encoding/json"
+	"maps"
 	"os"
 	"path/filepath"
 	"strings"
@@ -105,6 +106,13 @@ func (h *projectHistory) locked(use func(*projectTable)) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	use(&h.table)
+}
+
+// expire removes the projects whose records have expired. It measures from the last event, unless this node's clock is earlier.
+func (h *projectHistory) expire(keep time.Duration) {
+	h.locked(func(p *projectTable) {
+		maps.DeleteFunc(p.Used, func(_ string, at time.Time) bool { return min(time.Since(at), p.Complete.Sub(at)) >= keep+day })
+	})
 }
 
 // save ignores errors: the next start continues from an earlier file, and the journals report a failing disk.

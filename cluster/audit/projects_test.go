@@ -94,3 +94,18 @@ func TestARestoreKeepsTheProjectNamesThatItsStateLacks(t *testing.T) {
 		f.wantUsed(f.restore("restored"), "later", true)
 	})
 }
+
+func TestProjectNamesExpireWithTheirRecords(t *testing.T) {
+	withFixture(t, func(f *fixture) {
+		trail := f.open("solo")
+		for _, repository := range []string{"old/app", "recent/app", "new/app"} {
+			time.Sleep(100 * day)
+			f.push(repository)
+		}
+		f.wantUsed(trail, "recent", true)
+		check((&sweeper{Trail: trail}).sweep(f.Context()))
+		if used := trail.projects.table.Used; len(used) != 2 || !used["old"].IsZero() {
+			t.Errorf("the table has %v, expected recent and new", used)
+		}
+	})
+}

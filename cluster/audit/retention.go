@@ -66,6 +66,7 @@ func (s *sweeper) sweep(ctx context.Context) error {
 			err = errors.Join(err, s.expire(stream, r))
 		}
 		s.expireIndexes(r.keep)
+		s.projects.expire(r.keep)
 		if err == nil {
 			s.lastExpiry = time.Now()
 		}
