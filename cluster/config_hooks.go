@@ -31,6 +31,8 @@ type Seams struct {
 	FreeSpace func(dir string) (int64, error)
 	// Now is the wall clock for log entries, node certificates and the saved confirmation. Nothing else in this package uses it.
 	Now func() time.Time
+	// Skip is added to the cluster time when a term is opened, so that a simulation can skip idle time while the node is stopped.
+	Skip time.Duration
 }
 
 func (s *Seams) setDefaults() {

@@ -144,7 +144,7 @@ func (l *leaderLoop) openTerm(term uint64) (*openedTerm, error) {
 	if f := l.dir.currentIdentity().Founding; fresh && f != nil {
 		commands = append([]*metav1.Command{l.initCluster(f)}, commands...)
 	}
-	entry, err := ledger.EncodeEntry(clock, l.cfg.Now().UnixNano(), commands...)
+	entry, err := ledger.EncodeEntry(clock+int64(l.cfg.Skip), l.cfg.Now().UnixNano(), commands...)
 	if err != nil {
 		return nil, err
 	}

@@ -15,8 +15,8 @@ func (r *registry) openNode(ctx context.Context) (err error) {
 	c.Settings.Security = r.settings.security()
 	c.Release, c.Seams, c.Tokens = r.process.Release, r.process.faults.Seams(), r.signedTokens()
 	c.Jobs = &r.jobs.health
-	if r.process.Simulation != nil {
-		c.TimeScale = simulatedTimeScale
+	if sim := r.process.Simulation; sim != nil {
+		c.TimeScale, c.Skip = simulatedTimeScale, sim.Skipped()
 	}
 	c.Tracer = r.process.tracing.Tracer()
 	c.Abort = func(err error) { r.process.Exit(cluster.AbortCode(err)) } // Exit flushes the log first

@@ -73,6 +73,9 @@ func (r *registry) openServer(context.Context) (err error) {
 	r.guardListener(&r.listener.config)
 	if sim := r.process.Simulation; sim != nil {
 		r.listener.config.Listener = sim.Listen(r.cfg.HTTP.Addr)
+		if addr := r.listener.config.DebugAddr; addr != "none" {
+			r.listener.config.DebugListener = sim.Listen(addr)
+		}
 	}
 	if r.listener.server, err = api.New(r.listener.config); err != nil {
 		return err

@@ -27,6 +27,16 @@ type Client struct {
 // Operator returns a client of the admin socket.
 func (s *Site) Operator() *Client { return &Client{"http://socket", s, s.socket, ""} }
 
+// DebugAddress is the value of http.debug.addr that Site.Debug needs. It is on the in-memory network.
+const DebugAddress = "127.0.0.1:5001"
+
+// Debug returns a client of the debug listener.
+func (s *Site) Debug() *Client {
+	transport := s.world.transport("tcp", DebugAddress)
+	transport.DisableKeepAlives = true
+	return &Client{"http://" + DebugAddress, s, transport, ""}
+}
+
 // Anonymous returns a client without credentials.
 func (s *Site) Anonymous() *Client { return &Client{s.URL, s, s.public, ""} }
 

@@ -5,6 +5,7 @@ import (
 	"net"
 	"sync"
 	"syscall"
+	"time"
 
 	"github.com/pontoon-registry/pontoon/cmd/internal/testsupport/memnet"
 )
@@ -13,6 +14,8 @@ import (
 type serverNetwork struct {
 	*memnet.Network
 	peerAddress string
+	// skipped is set while World.Skip starts the sites.
+	skipped time.Duration
 
 	mu       sync.Mutex // guards the fields below
 	peerDown bool

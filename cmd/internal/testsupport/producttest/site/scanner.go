@@ -22,8 +22,16 @@ const (
 // Scanner is a vulnerability scanner that follows https://github.com/goharbor/pluggable-scanner-spec, version 1.1.
 // It does not pull images, and its reports are ready immediately.
 type Scanner struct {
-	mu         sync.Mutex          // guards severities
+	mu         sync.Mutex          // guards the fields below
 	severities map[string][]string // by manifest digest
+	reportsNew bool
+}
+
+// ReportNew makes later scans also find a vulnerability with a description that no other image has.
+func (s *Scanner) ReportNew() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.reportsNew = true
 }
 
 // Set defines the vulnerabilities that later scans find in an image, by their severities, such as "High". Their IDs are
@@ -65,6 +73,10 @@ func (s *Scanner) report(w http.ResponseWriter, req *http.Request) {
 	var items []string
 	for i, severity := range s.severities[digest] {
 		items = append(items, fmt.Sprintf(item, i+1, severity))
+	}
+	if s.reportsNew {
+		const described = `{"id": "CVE-%.10s", "package": "zlib", "version": "1", "severity": "Low", "description": "A buffer overflows."}`
+		items = append(items, fmt.Sprintf(described, strings.TrimPrefix(digest, "sha256:")))
 	}
 	respond(w, http.StatusOK, reportType, fmt.Sprintf(report, digest, scannerProduct, strings.Join(items, ",")))
 }
