@@ -111,7 +111,7 @@ func (h *comparison) largePushes(size, small int64) func() bench.Load {
 		beside := h.pushing(small)(ours)
 		beside.Name, beside.Only = "Pontoon with "+inMiB(small), last.Name
 		return bench.Load{Title: "push a layer of " + inMiB(size), Figures: []bench.Figure{bench.Throughput(), last},
-			Sides: append(h.withS3([]bench.Side{h.pushing(size)(ours)}, h.pushing(size)), beside)}
+			Sides: append(h.withS3(h.eachRelease(h.pushing(size)), h.pushing(size)), beside)}
 	}
 }
 
@@ -165,30 +165,32 @@ func (h *comparison) firstPulls(clients int, size int64) func() bench.Load {
 		side := h.pulling(layerSize(size), true, pullOnce(clients))
 		return bench.Load{Title: fmt.Sprintf("pull a cold layer of %s, %d at once", inMiB(layerSize(size)), clients),
 			Figures: []bench.Figure{bench.Throughput(), bench.StoreBytes()},
-			Sides:   []bench.Side{side(h.registries[0]), side(h.uncached), h.pulling(layerSize(size), false, pullOnce(clients))(h.s3Alone)}}
+			Sides:   append(h.eachRelease(side), side(h.uncached), h.pulling(layerSize(size), false, pullOnce(clients))(h.s3Alone))}
 	}
 }
 
 // hotPulls compares one node serving a cached layer with nginx serving it from a file.
 func (h *comparison) hotPulls(size int64) func() bench.Load {
 	return func() bench.Load {
-		l, ours := h.layer(layerSize(size)), h.registries[0]
-		one, path := h.enter(ours.name, h.trust, h.follower().Addr), bench.BlobPath(layersRepo, l)
+		l := h.layer(layerSize(size))
+		path := bench.BlobPath(layersRepo, l)
 		nginx := h.startPeer("nginx", peerNginx, "/ready", func(p bench.Peer) ([]string, error) {
 			args, err := p.Nginx()
 			return args, errors.Join(err, os.WriteFile(filepath.Join(p.Root, "ready"), nil, 0o644))
 		})
-		fill := func(ctx context.Context) error {
-			if w := h.push(ctx, ours, l); w.Err != nil {
-				return w.Err
+		sides := h.eachRelease(func(e *contender) bench.Side {
+			one := h.enter(e.name, h.trust, e.follower().Addr)
+			fill := func(ctx context.Context) error {
+				if w := h.push(ctx, e, l); w.Err != nil {
+					return w.Err
+				}
+				return bench.Once(ctx, 1, one.client.Pull(path, l)).Err
 			}
-			return bench.Once(ctx, 1, one.client.Pull(path, l)).Err
-		}
-		return bench.Load{Title: "pull a hot layer of " + inMiB(l.Size), Figures: []bench.Figure{bench.Throughput()}, Sides: []bench.Side{
-			h.side(ours, once(fill), func(ctx context.Context) bench.Work { return pullForASecond(ctx, one, path, l) }),
-			h.side(nginx, once(func(context.Context) error { return writeLayer(filepath.Join(nginx.root, path), l) }),
-				func(ctx context.Context) bench.Work { return pullForASecond(ctx, nginx, path, l) }),
-		}}
+			return h.side(e, once(fill), func(ctx context.Context) bench.Work { return pullForASecond(ctx, one, path, l) })
+		})
+		sides = append(sides, h.side(nginx, once(func(context.Context) error { return writeLayer(filepath.Join(nginx.root, path), l) }),
+			func(ctx context.Context) bench.Work { return pullForASecond(ctx, nginx, path, l) }))
+		return bench.Load{Title: "pull a hot layer of " + inMiB(l.Size), Figures: []bench.Figure{bench.Throughput()}, Sides: sides}
 	}
 }
 

@@ -20,6 +20,16 @@ func (h *comparison) each(side func(*contender) bench.Side) (sides []bench.Side)
 	return sides
 }
 
+// eachRelease returns a side for every release of Pontoon.
+func (h *comparison) eachRelease(side func(*contender) bench.Side) (sides []bench.Side) {
+	for _, e := range h.registries {
+		if e.cluster != nil {
+			sides = append(sides, side(e))
+		}
+	}
+	return sides
+}
+
 // withPeakMemory adds the servers' memory to the figures of a load.
 func withPeakMemory(load func() bench.Load) func() bench.Load {
 	return func() bench.Load {
@@ -46,9 +56,9 @@ func holding(e *contender, image bench.Image) func(context.Context) error {
 	return once(func(ctx context.Context) error { return e.client.PushImage(ctx, image) })
 }
 
-func (h *comparison) leader() *harness.Node { return h.d.Leader(20 * time.Second) }
+func (e *contender) leader() *harness.Node { return e.cluster.Leader(20 * time.Second) }
 
-func (h *comparison) follower() *harness.Node { return h.d.Others(h.leader())[0] }
+func (e *contender) follower() *harness.Node { return e.cluster.Others(e.leader())[0] }
 
 func (h *comparison) smallPushes(clients int) func() bench.Load {
 	return func() bench.Load {
@@ -96,16 +106,17 @@ func (h *comparison) minimalManifests() bench.Load {
 }
 
 // singleNodeManifests compares one node with a server that sends the same bytes from a file.
-func (h *comparison) singleNodeManifests(role string, which func() *harness.Node) func() bench.Load {
+func (h *comparison) singleNodeManifests(role string, which func(*contender) *harness.Node) func() bench.Load {
 	return func() bench.Load {
-		image, ours := bench.NewImage("bench/reads", "latest", h.layer(smallLayer)), h.registries[0]
+		image := bench.NewImage("bench/reads", "latest", h.layer(smallLayer))
 		plain, byTag := h.startFileServer("manifest", image.Manifest), hammerOf(image, 2*time.Second)
 		file := byTag
 		file.Path = "/manifest"
-		return bench.Load{Title: "GET a manifest by tag from " + role + ", 64 at once", Figures: []bench.Figure{bench.Rate()}, Sides: []bench.Side{
-			h.side(ours, holding(ours, image), func(ctx context.Context) bench.Work { return bench.NewClient(nil, which().Addr).Hammer(ctx, byTag) }),
-			h.side(plain, nil, func(ctx context.Context) bench.Work { return plain.client.Hammer(ctx, file) }),
-		}}
+		sides := h.eachRelease(func(e *contender) bench.Side {
+			return h.side(e, holding(e, image), func(ctx context.Context) bench.Work { return bench.NewClient(nil, which(e).Addr).Hammer(ctx, byTag) })
+		})
+		sides = append(sides, h.side(plain, nil, func(ctx context.Context) bench.Work { return plain.client.Hammer(ctx, file) }))
+		return bench.Load{Title: "GET a manifest by tag from " + role + ", 64 at once", Figures: []bench.Figure{bench.Rate()}, Sides: sides}
 	}
 }
 

@@ -51,12 +51,14 @@ type comparison struct {
 	accessLog   string          // the S3 server's access log
 	line        *proxy.Line     // proxy in front of the S3 server, or nil
 	azurite     blobstest.AzureServer
-	d           *harness.Cluster
-	registries  []*contender // Pontoon, distribution, zot
+	registries  []*contender // Pontoon, distribution, zot, and the other release
 	s3Alone     *contender   // nil without S3
 	uncached    *contender   // three more nodes without a cache, started on demand
 	layers      map[int64]*bench.Layer
 }
+
+// otherRelease is the name of the cluster that runs PEER_PONTOON.
+const otherRelease = "other release"
 
 // contender is one server in a comparison, or the three Pontoon nodes.
 type contender struct {
@@ -78,7 +80,7 @@ func (h *comparison) compare(name string, load func() bench.Load) {
 	if name = "compare/" + h.name + "/" + name; !h.only.MatchString(name) {
 		return
 	}
-	if h.d == nil {
+	if h.registries == nil {
 		h.start()
 	}
 	l := load()
@@ -115,10 +117,9 @@ func (h *comparison) start() {
 		h.azurite = blobstest.StartAzurite(t)
 	}
 	ours := h.startNodes(bench.Pontoon, "layers", h.cache)
-	h.d = ours.cluster
 	h.registries = []*contender{ours}
 	if h.harbor {
-		robot := h.leader().IssueCredential("ci", "robot", "create", "ci", "--role", "developer", "--repositories", "bench/**")
+		robot := ours.leader().IssueCredential("ci", "robot", "create", "ci", "--role", "developer", "--repositories", "bench/**")
 		ours.client.Authorization = robot.BasicAuth()
 		h.registries = append(h.registries, h.harborContender())
 	} else {
@@ -126,6 +127,9 @@ func (h *comparison) start() {
 	}
 	if !h.azure && !h.harbor {
 		h.registries = append(h.registries, h.startPeer(bench.Zot, harness.PeerZot, "/v2/", bench.Peer.Zot))
+	}
+	if peerPontoon != "" && !h.harbor {
+		h.registries = append(h.registries, h.startNodes(otherRelease, "other-release", h.cache))
 	}
 	for _, e := range h.registries {
 		h.warmUp(e)
@@ -210,11 +214,14 @@ func (h *comparison) startNodes(name, bucket string, cache bool) *contender {
 	if cache {
 		o.ExtraYAML = "cache: {size: 8GiB}\n"
 	}
+	if name == otherRelease {
+		o.BeforeNodeStart = func(n *harness.Node) { n.Binary = peerPontoon }
+	}
 	var over harness.Store
 	var storage contender
 	switch {
 	case h.azure:
-		over = azureContainer(h.azurite)
+		over = azureContainer(h.azurite.WithContainer(h.t, "pontoon-"+bucket))
 	case h.s3:
 		h.place(&storage, bucket)
 		over = &harness.Bucket{Endpoint: h.store.Endpoint, Name: bucket}

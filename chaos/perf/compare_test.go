@@ -25,6 +25,7 @@ var (
 	benchScale  = flag.Float64("perf.scale", 1, "a factor for the sizes, counts and times of the loads")
 	benchJSON   = flag.String("perf.json", "", "file to which all results are written after each load; empty: none")
 	peerNginx   = harness.PeerProgram("PEER_NGINX")
+	peerPontoon = harness.PeerProgram("PEER_PONTOON")
 	peerS3      = harness.PeerProgram("PEER_S3")
 )
 
@@ -62,8 +63,8 @@ func TestCompareWithOtherRegistries(t *testing.T) {
 		h.compare("push/1GiB", h.largePushes(gib, 10*harness.MiB))
 	}
 	on("s3", comparisonSetup{what: "S3", s3: true}, func(h *comparison) {
-		h.compare("manifest/leader", h.singleNodeManifests("the leader", h.leader))
-		h.compare("manifest/follower", h.singleNodeManifests("a follower", h.follower))
+		h.compare("manifest/leader", h.singleNodeManifests("the leader", (*contender).leader))
+		h.compare("manifest/follower", h.singleNodeManifests("a follower", (*contender).follower))
 		both(h)
 		h.compare("pull/parallel", h.parallelPulls(256*harness.MiB))
 		h.compare("pull/1GiB", h.layerPulls(gib))
@@ -138,6 +139,9 @@ func conditions(t *testing.T) bench.Report {
 			continue
 		}
 		versions = append(versions, versionOf(t, p.name, p.program, p.flag))
+	}
+	if peerPontoon != "" {
+		versions = append(versions, versionOf(t, otherRelease, peerPontoon, "--version"))
 	}
 	if peerHarbor == "" {
 		r.Missing = append(r.Missing, "Harbor is missing; PEER_HARBOR names its address.")

@@ -40,23 +40,40 @@ func (c *rowCopies) multiply(dir string) error {
 		return err
 	}
 	filling, index := to.Fill(), c.index()
-	for _, all := range rows {
-		for _, r := range all { // only the original rows
-			if places := r.places(index); places != nil {
-				all = slices.Grow(all, len(c.copies))
-				for _, traits := range c.copies {
-					all = append(all, r.with(traits, places))
-				}
-			}
-		}
-		slices.SortFunc(all, func(a, b filledRow) int { return bytes.Compare(a.bytes[:a.key], b.bytes[:b.key]) })
-		for _, r := range all {
+	for _, originals := range rows {
+		for _, planned := range c.plan(originals, index) {
+			r := planned.row()
 			if err := filling.Set(r.bytes[:r.key], r.bytes[r.key:]); err != nil {
 				return errors.Join(err, filling.Discard(), to.Close())
 			}
 		}
 	}
 	return errors.Join(filling.Close(), to.Close())
+}
+
+// plannedRow is a row whose value is only built when it is written. Ten million values would not fit in memory.
+type plannedRow struct {
+	key []byte
+	row func() filledRow
+}
+
+// plan returns the rows of one key range and their copies, sorted by key.
+func (c *rowCopies) plan(originals []filledRow, index map[traitPrefix]indexedTrait) (all []plannedRow) {
+	for _, r := range originals {
+		all = append(all, plannedRow{r.bytes[:r.key], func() filledRow { return r }})
+		places := r.places(index)
+		if places == nil {
+			continue
+		}
+		key := filledRow{r.bytes[:r.key], r.key}
+		placesInKey := key.places(index)
+		all = slices.Grow(all, len(c.copies))
+		for _, traits := range c.copies {
+			all = append(all, plannedRow{key.with(traits, placesInKey).bytes, func() filledRow { return r.with(traits, places) }})
+		}
+	}
+	slices.SortFunc(all, func(a, b plannedRow) int { return bytes.Compare(a.key, b.key) })
+	return all
 }
 
 // traitPrefix is the start of a trait, which must identify it.
