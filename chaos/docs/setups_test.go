@@ -53,29 +53,16 @@ func TestSetupGrowsFromOneNodeToThree(t *testing.T) {
 	s.push(hostEU2, "three-nodes")
 }
 
-// TestSetupGrowsFromThreeNodesToThreeRegions starts with a replica only in a long run, because the leader takes up to
-// 15 minutes to discard a removed replica.
 func TestSetupGrowsFromThreeNodesToThreeRegions(t *testing.T) {
 	t.Parallel()
 	s := newSetup(t)
-	if !harness.Long {
-		s.Values = append(s.Values, "replica:", "x-replica:") // nodes ignore keys that start with x-
-	}
 	s.start(withReplica, hostEU1, hostEU2, hostEU3)
 	s.createAdmin()
 	s.push(hostEU1, "three-nodes")
-	s.MustRun("pontoon status --wait 1m --tolerance 1")
+	s.MustRun(s.Block("pontoon storage status"))
 
 	s.restart(threeRegions, hostEU1, hostEU2, hostEU3)
-	harness.Eventually(t, 20*time.Minute, "the leader to discard the replica", func() error {
-		_, err := s.Run(s.Code("pontoon region add"))
-		if err != nil && strings.Contains(err.Error(), s.Code("cannot be combined")) {
-			harness.Sleep(t.Context(), 15*time.Second)
-			return err
-		}
-		harness.Must(t, err)
-		return nil
-	})
+	s.MustRun(s.Code("pontoon region add"))
 	s.start(threeRegions, hostUS, hostAP)
 	s.waitForRegionalProtection()
 	for _, host := range []setupHost{hostEU1, hostEU2, hostEU3} {

@@ -20,7 +20,7 @@ const discardInterval = 10 * time.Minute
 func (r *Replica) Discard(ctx context.Context) error {
 	health.Schedule(ctx, time.Time{}, time.Now().Add(pace.Next(discardInterval)))
 	for pace.Wait(ctx, discardInterval) {
-		err := r.discardState(ctx)
+		err := r.DiscardNow(ctx)
 		health.Done(ctx, err, time.Now().Add(pace.Next(discardInterval)))
 		if err != nil && ctx.Err() == nil {
 			r.cfg.Log.WarnContext(ctx, "the leader has no replica configured, and keeps the queue of layers to copy", "error", err)
@@ -29,7 +29,8 @@ func (r *Replica) Discard(ctx context.Context) error {
 	return nil
 }
 
-func (r *Replica) discardState(ctx context.Context) error {
+// DiscardNow deletes the state of an earlier replica like Discard, but at once and on any node.
+func (r *Replica) DiscardNow(ctx context.Context) error {
 	for {
 		health.Progress(ctx)
 		var row *metav1.Replica
@@ -50,7 +51,7 @@ func (r *Replica) discardState(ctx context.Context) error {
 			if err := r.checkSwapCopied(ctx, roles); err != nil {
 				return err
 			}
-			r.cfg.Log.WarnContext(ctx, "the leader has no replica configured: replication has stopped, and the replica is left as it is")
+			r.cfg.Log.WarnContext(ctx, "this node has no replica configured: replication has stopped, and the replica is left as it is")
 		}
 		if err := propose(ctx, r.cfg.Ledger, setReplica("")); err != nil {
 			return err

@@ -45,6 +45,8 @@ type Member struct {
 	Imported  *adopted.Stores
 	// Replicas has the replication from each store to the other. It is empty without a replica.
 	Replicas map[*Store]*replica.Replica
+	// formerReplica deletes the state of a replica that was removed. It is nil with a replica.
+	formerReplica *replica.Replica
 	// Regions is nil without regional settings.
 	Regions *replica.Regions
 	// Batch names the storage keys that this process writes.

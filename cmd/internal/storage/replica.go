@@ -17,7 +17,7 @@ func (m *Member) currentReplica() *replica.Replica { return m.Replicas[m.Stores.
 func (m *Member) openReplica(secretID func() string) error {
 	c := m.cfg.Replica
 	if !m.Stores.HasReplica() {
-		none := replica.New(replica.Config{
+		m.formerReplica = replica.New(replica.Config{
 			Ledger:      m.ledger,
 			Primary:     m.Stores.First.forReplica(),
 			PrimaryName: Name,
@@ -26,9 +26,9 @@ func (m *Member) openReplica(secretID func() string) error {
 		})
 		addLeaderJob(m.node, "replica", m.Stores.Restarting(func(ctx context.Context, a Roles) error {
 			if a.requested {
-				return none.BeginSwap(ctx)
+				return m.formerReplica.BeginSwap(ctx)
 			}
-			return none.Discard(ctx)
+			return m.formerReplica.Discard(ctx)
 		}))
 		return nil
 	}
