@@ -177,15 +177,16 @@ func TestSpaceOfTaggedReferrersAndDeletedRepositories(t *testing.T) {
 func BenchmarkSpace(b *testing.B) {
 	for _, images := range []int{25_000, 250_000} {
 		state := stateWithImages(b, images)
-		for _, by := range []Grain{ByRepository, ByTag} {
-			b.Run(fmt.Sprint(images, "/", by), func(b *testing.B) {
+		for _, m := range []Measurement{{By: ByRepository}, {By: ByRepository, CountUntagged: true}, {By: ByTag}} {
+			b.Run(fmt.Sprint(images, "/", m.By, "/untagged=", m.CountUntagged), func(b *testing.B) {
+				m.Repositories, m.Rest = "**", b.Context().Err
 				v := state.View()
 				defer v.Close()
 				b.ReportAllocs()
 				cpu := func() (use syscall.Rusage) { syscall.Getrusage(syscall.RUSAGE_SELF, &use); return use }
 				before := cpu()
 				for b.Loop() {
-					if _, total, err := (Measurement{Repositories: "**", By: by, Rest: b.Context().Err}).Measure(v); total.Frees != int64(images+1000) {
+					if _, total, err := m.Measure(v); total.Frees != int64(images+1000) {
 						b.Fatal(total, err)
 					}
 				}

@@ -118,6 +118,8 @@ func (p *clusterPage) summarize(lines words.Lines) {
 		p.Tone, p.HealthKey = warn, "cluster.verdict.brink"
 	case serious:
 		p.Tone, p.HealthKey = warn, "cluster.verdict.troubled"
+	case slices.ContainsFunc(p.GetProtection().GetLosses(), func(l *adminv1.Loss) bool { return !l.GetSurvivable() }):
+		p.Tone, p.HealthKey = warn, "cluster.verdict.unprotected"
 	case len(p.Issues) > 0 || p.BackupsOff():
 		p.Tone, p.HealthKey = info, "cluster.verdict.advised"
 	default:

@@ -211,7 +211,7 @@ func TestClusterPageShowsJobsAndProtection(t *testing.T) {
 		{Kind: "site", Detail: "no replica"},
 	}}
 	g := newHarness(t, s.serve)
-	g.get(clusterPath).has("reports no problems", "No listed job is failing", "gc Deletes layers b Healthy 3 hours ago",
+	g.get(clusterPath).has("the data is at risk", "No listed job is failing", "gc Deletes layers b Healthy 3 hours ago",
 		"All disks Survivable from the backups 2 minutes 3 hours ago", "The bucket Not protected no replica configure one")
 
 	s.Jobs[0].Problems = []*adminv1.JobProblem{{Message: "<script>denied", Advice: "run `pontoon gc run`"}}
@@ -221,6 +221,7 @@ func TestClusterPageShowsJobsAndProtection(t *testing.T) {
 		t.Error("the problem is not escaped")
 	}
 
+	s.Protection.Losses = nil
 	s.Jobs = s.Jobs[1:] // the leader runs an older release
 	p = g.get(clusterPath)
 	p.has("the jobs on b are not listed")

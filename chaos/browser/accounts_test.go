@@ -45,7 +45,7 @@ func TestALocalUserFromInvitationToOffboarding(t *testing.T) {
 	e.cluster = harness.NewAuthCluster(t, harness.NewDirectory(t), harness.Options{
 		TLS: true, Certificate: filepath.Join(ca.Dir, "console"), NoBalancer: true, DrainDelay: "0s",
 		ExtraYAML: harness.LoopbackEgressConfig + "console: {enabled: true}\n",
-	}, "ann")
+	}, "ann", "ben")
 	e.cluster.MustApplyRules(`rules: [{name: operators, who: ["user:ann"], role: admin, repositories: ["**"]}]` + "\n")
 
 	english := browserProfile{appearances: harness.FullOrBrief([]appearance{{}, {dark: true, narrow: true}}, nil)}
@@ -56,6 +56,7 @@ func TestALocalUserFromInvitationToOffboarding(t *testing.T) {
 		profile browserProfile
 		play    func(*consoleUser)
 	}{
+		{"log in without a role", english, logsInWithoutARole},
 		{"invite", english, e.isInvited},
 		{"set a password and enroll", english, e.setsUpTheAccount},
 		{"log in with a code", chinese, e.logsInWithACode},
@@ -115,6 +116,13 @@ func (e *employee) code(t *testing.T, at time.Time) string {
 	code, err := totp.GenerateCode(e.key, at)
 	harness.Must(t, err)
 	return code
+}
+
+func logsInWithoutARole(u *consoleUser) {
+	u.open("/ui/")
+	u.logIn(harness.User("ben"))
+	u.expectText("you need a role in a project")
+	u.checkPage("projects-without-role")
 }
 
 func (e *employee) isInvited(u *consoleUser) {

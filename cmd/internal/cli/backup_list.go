@@ -21,7 +21,8 @@ func newBackupList(a *app) *cobra.Command {
 	return &cobra.Command{
 		Use: "list [SRC]", Short: "List the cluster's backups, or the backups in a backup location",
 		Long: "List the cluster's backups, oldest first. While a backup is listed as open or complete, the store keeps the\n" +
-			"layers that it needs.\n\n" +
+			"layers that it needs. PLACE is where the backup was written. After that store was lost and refilled, the earlier\n" +
+			"backups are only in the replica.\n\n" +
 			"With SRC, list the backups in that location. No running node is needed. SRC is `latest` for the configured backup\n" +
 			"location, a bucket as s3://, gs:// or azure://NAME[/PREFIX], or a directory.",
 		Example: "  pontoon backup list -o json\n" +

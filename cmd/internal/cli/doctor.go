@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 
@@ -105,6 +106,9 @@ func (a *app) writeDiagnosis(w io.Writer, res *adminv1.ExamineResponse) {
 		count[f.GetLevel()]++
 	}
 	a.writeTable(w, "LEVEL\tCHECK\tNODES\tFINDING", rows)
+	if slices.ContainsFunc(res.GetFindings(), func(f *adminv1.Diagnosis) bool { return f.GetCheck() == "protection" }) {
+		_, _ = fmt.Fprintln(w, "The data is at risk: see `pontoon status`. The next line rates only the configured parts.")
+	}
 	last := "healthy"
 	if res.GetVerdict() != doctor.LevelOK {
 		last = fmt.Sprintf("problems: %d, warnings: %d", count[doctor.LevelProblem], count[doctor.LevelWarning])
