@@ -325,8 +325,8 @@ bench: install-test build faults previous ## run the published benchmarks and co
 	$(E2E) -timeout 2h ./chaos/perf -perf.only='$(value ONLY)' -perf.rounds=$(or $(ROUNDS),3) -perf.scale=$(or $(SCALE),1) \
 		-perf.json='$(abspath $(or $(JSON),$(BIN)/bench.json))'
 
-bench-million: install-test build ## benchmark each manifest count in MILLION (10000 100000 1000000; PREPARED=folder keeps the generated metadata)
-	for n in $(or $(MILLION),10000 100000 1000000); do $(E2E) -timeout 3h ./chaos/perf/million -million=$$n -prepared=$(abspath $(PREPARED)); done
+bench-million: install-test build ## benchmark each manifest count in MILLION (10000 100000 1000000; PREPARED=folder keeps the generated metadata; ONLY=Growth for 10000000)
+	for n in $(or $(MILLION),10000 100000 1000000); do $(E2E) -timeout 3h ./chaos/perf/million -run '$(value ONLY)' -million=$$n -prepared=$(abspath $(PREPARED)); done
 
 bench-large: ## time every console page, admin listing and login for each count in PROJECTS (100 1000; PREPARED=folder, ONLY=regexp)
 	CGO_ENABLED=0 go test ./cmd/internal/cli -run '^$$' -bench LargeRegistry -benchtime 1x -timeout 3h \

@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -20,7 +21,7 @@ var backupRounds = flag.Int("backups", 1, "number of snapshots during which Test
 
 // TestMeasureGC measures garbage collection with -million manifests: cycles, concurrent pushes and memory. It enforces no thresholds.
 func TestMeasureGC(t *testing.T) {
-	f := newMeasurement(t, harness.Options{})
+	f := newMeasurement(t, filled(t, harness.Options{}))
 	f.during("a cycle that condemns and deletes one blob in a hundred", 1, f.cycle)
 	f.during("cycles that find nothing", harness.FullOrBrief(6, 4), f.cycle)
 }
@@ -29,10 +30,7 @@ func TestMeasureGC(t *testing.T) {
 // restore to the first pull, and the memory of each. It enforces no thresholds and checks only that no data is lost.
 func TestMeasureBackups(t *testing.T) {
 	backups := t.TempDir()
-	// The daily test restore is disabled, because it would follow the first snapshot and raise the baseline.
-	f := newMeasurement(t, harness.Options{
-		ExtraYAML: "backup:\n  enabled: true\n  schedule: \"@yearly\"\n  verify:\n    enabled: false\n  directory: " + backups + "\n",
-	})
+	f := newMeasurement(t, filled(t, harness.Options{ExtraYAML: backupSettings(backups)}))
 	f.awaitSnapshot(0, "during the node's start")
 	logSnapshotRows(t, backups)
 	t.Run("pushes", func(t *testing.T) {
@@ -48,9 +46,13 @@ func TestMeasureBackups(t *testing.T) {
 	})
 }
 
-func newMeasurement(t *testing.T, o harness.Options) *gcMeasurement {
+// backupSettings enables backups. The daily test restore is disabled, because it would follow the first snapshot and raise the baseline.
+func backupSettings(dir string) string {
+	return "backup:\n  enabled: true\n  schedule: \"@yearly\"\n  verify:\n    enabled: false\n  directory: " + dir + "\n"
+}
+
+func newMeasurement(t *testing.T, d *harness.Cluster) *gcMeasurement {
 	t.Helper()
-	d := filled(t, o)
 	harness.Must(t, harness.PushSmall(t.Context(), harness.NewClient(d.Nodes[0].URL()), loadgen.ProbeRepo, "pulled"))
 	return &gcMeasurement{T: t, d: d, node: d.Nodes[0]}
 }
@@ -204,12 +206,13 @@ func (f *gcMeasurement) archived() error {
 // measureRestore restores the last snapshot into an empty node, and pulls from it.
 func measureRestore(t *testing.T, o *harness.Cluster) {
 	t.Helper()
-	began := time.Now()
+	began, before := time.Now(), childrenCPUTime(t)
 	out, peak, err := o.Nodes[0].MeasureCLI("snapshot", "restore", "latest")
 	if err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
-	t.Logf("restored in %v, peak memory %d MiB", time.Since(began).Round(time.Millisecond), peak/harness.MiB)
+	t.Logf("restored in %v, with %v of CPU time, peak memory %d MiB",
+		time.Since(began).Round(time.Millisecond), childrenCPUTime(t)-before, peak/harness.MiB)
 	o.Nodes[0].Start()
 	memory := loadgen.WatchMemory(t, o.Nodes[0].Proc)
 	harness.Eventually(t, 5*time.Minute, "the first pull", func() error {
@@ -226,4 +229,12 @@ func measureRestore(t *testing.T, o *harness.Cluster) {
 			t.Errorf("manifest %d: %v: %.300s", i, err, a.Body)
 		}
 	}
+}
+
+// childrenCPUTime returns the CPU time of the child processes that have exited.
+func childrenCPUTime(t *testing.T) time.Duration {
+	t.Helper()
+	var usage syscall.Rusage
+	harness.Must(t, syscall.Getrusage(syscall.RUSAGE_CHILDREN, &usage))
+	return time.Duration(usage.Utime.Nano() + usage.Stime.Nano())
 }

@@ -14,9 +14,9 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/internal/loadgen"
 )
 
-// filled starts one node with -million manifests, each with its own tag and blob, plus 1% unreferenced blobs. A test in
+// startFilled starts one node with -million manifests, each with its own tag and blob, plus 1% unreferenced blobs. A test in
 // cmd/internal/cli generates the state directly, and the layers' files do not exist.
-func filled(t *testing.T, o harness.Options) *harness.Cluster {
+func startFilled(t *testing.T, o harness.Options) *harness.Cluster {
 	t.Helper()
 	over := harness.NewDirectory(t)
 	// Short delays give garbage collection something to sweep. Scheduled runs are disabled.
@@ -24,10 +24,21 @@ func filled(t *testing.T, o harness.Options) *harness.Cluster {
 	o.DrainDelay, o.InitialNodes, o.NoAccessLog, o.BeforeStart = "0s", 1, true, func(d *harness.Cluster) { prefilled(d, over) }
 	d := harness.NewCluster(t, over, o)
 	n := d.Nodes[0]
+	// Reference the config blob that probes and fill use, so that the short grace period does not delete it.
+	harness.Must(t, harness.NewClient(n.URL()).PushBlob(t.Context(), loadgen.ProbeRepo, []byte("{}")))
+	harness.Must(t, harness.NewClient(n.URL()).PutManifest(t.Context(), loadgen.ProbeRepo, "first", harness.MediaManifest, loadgen.NumberedManifest(-1)))
+	return d
+}
+
+// filled is like startFilled, and waits until the node is idle.
+func filled(t *testing.T, o harness.Options) *harness.Cluster {
+	t.Helper()
+	d := startFilled(t, o)
+	n := d.Nodes[0]
 	// A search makes the node build its package index at full speed. It would otherwise do so slowly, during the measurements.
 	_, err := n.CLI("package", "search", "openssl")
 	harness.Must(t, err)
-	harness.Eventually(t, 10*time.Minute, "the indexing and the pending compactions to finish", func() error {
+	harness.Eventually(t, time.Hour, "the indexing and the pending compactions to finish", func() error {
 		before := n.CPUTime()
 		harness.Sleep(t.Context(), time.Second)
 		if ran := n.CPUTime() - before; ran > 50*time.Millisecond {
@@ -35,9 +46,6 @@ func filled(t *testing.T, o harness.Options) *harness.Cluster {
 		}
 		return nil
 	})
-	// Reference the config blob that probes and fill use, so that the short grace period does not delete it.
-	harness.Must(t, harness.NewClient(n.URL()).PushBlob(t.Context(), loadgen.ProbeRepo, []byte("{}")))
-	harness.Must(t, harness.NewClient(n.URL()).PutManifest(t.Context(), loadgen.ProbeRepo, "first", harness.MediaManifest, loadgen.NumberedManifest(-1)))
 	return d
 }
 
