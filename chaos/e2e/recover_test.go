@@ -67,6 +67,20 @@ func (d revertible) expectOwner(tag string) {
 	d.n.MustCLI("gc", "run", "--wait")
 }
 
+func TestResumeSaysThatRetentionNeedsAnApprovalAfterARecovery(t *testing.T) {
+	t.Parallel()
+	d := newRevertible(t, 1, "backup: {enabled: true}\n")
+	d.n.SetRetention("schedule: '@daily'\n" + harness.DeleteDevTagsRules)
+	d.recoverCopy()
+	if out := d.n.MustCLI("cluster", "resume", "--yes"); !strings.Contains(out, "`pontoon retention run") {
+		t.Errorf("the output does not ask for the approval: %s", out)
+	}
+	d.n.MustCLI("retention", "run", "--yes")
+	if out := d.n.MustCLI("retention", "show"); strings.Contains(out, "paused") {
+		t.Errorf("retention is paused after the approval: %s", out)
+	}
+}
+
 func TestARecoveryDrillLeavesTheStoresToTheOriginal(t *testing.T) {
 	t.Parallel()
 	d := newRevertible(t, 1, harness.ReplicaYAML(harness.NewDirectory(t)))

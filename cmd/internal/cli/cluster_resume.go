@@ -42,15 +42,27 @@ func newClusterResume(a *app) *cobra.Command {
 			case !res.GetResumed():
 				return a.showf(res, notPaused)
 			case req.GetDiscardNewer():
-				return a.showf(res, "resumed pushes and all jobs. Repeat recent revocations, and run `pontoon gc verify --mark-lost` "+
-					"to find the layers that the newer state has deleted")
+				return a.showf(res, "resumed pushes and %s. Repeat recent revocations, and run `pontoon gc verify --mark-lost` "+
+					"to find the layers that the newer state has deleted", a.describeResumedJobs(cmd))
 			}
-			return a.showf(res, "resumed replication, webhooks, scans, retention and eviction")
+			return a.showf(res, "resumed %s", a.describeResumedJobs(cmd))
 		},
 	}
 	consent.Flags(cmd)
 	cmd.Flags().BoolVar(&req.DiscardNewer, "discard-newer", false, "keep this history, and permanently discard a newer or different one")
 	return cmd
+}
+
+// describeResumedJobs names the jobs that run again. After a recovery, scheduled retention also needs an approval.
+func (a *app) describeResumedJobs(cmd *cobra.Command) string {
+	res, err := call(cmd.Context(), a, retentionService, retentionClient.GetRetention, &adminv1.GetRetentionRequest{})
+	switch {
+	case err != nil:
+		return fmt.Sprintf("the jobs, but failed to check whether retention needs an approval: %v", err)
+	case res.GetWaiting() != "":
+		return "all jobs except scheduled retention: " + res.GetWaiting()
+	}
+	return "all jobs"
 }
 
 // confirmResume previews the paused jobs and reports whether to resume them.
