@@ -196,14 +196,15 @@ func (l *raftLifecycle) compact(ctx context.Context) error {
 }
 
 func (l *raftLifecycle) compactIfDue() error {
-	if l.logs.Bytes() <= l.cfg.LogBytes {
-		return nil
-	}
 	if l.raft.current().AppliedIndex() <= l.state.Witness().GetIndex() {
 		return nil // Raft has applied nothing new since it started
 	}
 	began, before := time.Now(), l.logs.Bytes()
-	if err := l.compactNow(); err != nil {
+	if before <= l.cfg.LogBytes {
+		return l.limitJoinReplay()
+	}
+	from, next := l.logs.Tail(l.cfg.LogBytes / 2)
+	if err := l.compactNow(next - from); err != nil {
 		l.log.Info("log compaction was skipped", "bytes", before, "bound", l.cfg.LogBytes, "error", err)
 		return fmt.Errorf("compact the Raft log: %w", err)
 	}
@@ -211,19 +212,34 @@ func (l *raftLifecycle) compactIfDue() error {
 	return nil
 }
 
+// maxJoinReplay is the length of the log, in entries, beyond which a new node receives a snapshot.
+const maxJoinReplay = 2048
+
+// limitJoinReplay deletes the first entry of a long log. Raft sends a snapshot only if an entry is missing, so a new node would
+// otherwise apply the cluster's whole history, which is much slower than copying the state. Lagging nodes still find their entries.
+func (l *raftLifecycle) limitJoinReplay() error {
+	last := l.raft.current().LastIndex()
+	if last <= maxJoinReplay || !l.logs.Holds(1) {
+		return nil
+	}
+	if err := l.compactNow(last - 2); err != nil { // the log store keeps one entry more
+		return fmt.Errorf("delete the first entry of the Raft log: %w", err)
+	}
+	return nil
+}
+
 var errReplacing = errors.New("a snapshot is being installed, or the node is stopping")
 
-// compactNow makes Raft compact the log to half of LogBytes. It fails during a snapshot install, which clears the log
+// compactNow makes Raft compact the log to its last keep entries. It fails during a snapshot install, which clears the log
 // anyway.
-func (l *raftLifecycle) compactNow() error {
+func (l *raftLifecycle) compactNow(keep uint64) error {
 	if !l.replacing.TryLock() {
 		return errReplacing
 	}
 	defer l.replacing.Unlock()
-	from, next := l.logs.Tail(l.cfg.LogBytes / 2)
 	r := l.raft.current()
 	err := l.raft.reload(r, func(c *raft.ReloadableConfig) {
-		c.TrailingLogs = max(next-from, 1) // keep the last entry even if it alone exceeds the limit
+		c.TrailingLogs = max(keep, 1) // keep the last entry even if it alone exceeds the limit
 	})
 	if err != nil {
 		return err

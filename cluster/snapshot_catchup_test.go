@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/hashicorp/raft"
 
@@ -186,5 +187,30 @@ func TestANewNodeJoinsAClusterThatHasCompacted(t *testing.T) {
 		fourth := start(t, cfg)
 		eventually(t, "the fourth is ready", func() error { return fourth.Ready(t.Context()) })
 		awaitSameState(t, append(nodes, fourth)...)
+	})
+}
+
+// TestANewNodeDoesNotReplayALongLog covers a log that is far below its size limit. The leader keeps it for lagging nodes.
+func TestANewNodeDoesNotReplayALongLog(t *testing.T) {
+	t.Parallel()
+	simulated(t, func(t testing.TB) {
+		nodes, _ := formWith(t, 2, &testMark{}, func(int, *Config) {}, func(*Node) {})
+		leader, _ := leaderOf(t, nodes)
+		for range maxJoinReplay + 10 {
+			mustWrite(t, leader, putNode("filler", "filler:1"))
+		}
+		time.Sleep(2 * compactInterval) // simulated time
+		cfg := testConfig(t, nil)
+		_, gossip := leader.Addresses()
+		cfg.Join = []string{gossip}
+		joined := start(t, cfg)
+		eventually(t, "the new node is ready", func() error { return joined.Ready(t.Context()) })
+		awaitSameState(t, append(nodes, joined)...)
+		if first := positionOf(t, joined.Node).first; first < maxJoinReplay {
+			t.Errorf("the new node received the log from entry %d, want a snapshot", first)
+		}
+		if first := positionOf(t, leader.Node).first; first > maxJoinReplay/10 {
+			t.Errorf("the leader's log begins at entry %d, want nearly all entries to be kept", first)
+		}
 	})
 }

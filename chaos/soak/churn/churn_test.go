@@ -28,8 +28,7 @@ const (
 	mostNodes   = 6
 )
 
-// load returns the number of pushers, which is also that of pullers, and the pause between pushes. Each new node replays all pushes, so
-// the load determines how long a run takes.
+// load returns the number of pushers, which is also that of pullers, and the pause between pushes.
 func load() (clients int, pause time.Duration) {
 	if harness.Long {
 		return 16, 250 * time.Millisecond
