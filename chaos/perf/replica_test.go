@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -13,6 +12,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
+	"github.com/pontoon-registry/pontoon/chaos/internal/loadgen"
 )
 
 // newDistantBucket starts an S3 server that uses only idle CPU time. It represents a store on other machines.
@@ -24,12 +24,13 @@ func newDistantBucket(t *testing.T) *harness.Bucket {
 
 // TestMeasurePushesWithAReplica compares the p99 latency of image pushes without a replica, while they are copied to a replica,
 // and while the scrub also verifies both stores at its default limits. Pushes arrive at a fixed rate. The scenarios alternate
-// in short rounds, so that they see the same noise. The baseline is measured twice, to show how much of that noise remains.
+// in short rounds, so that they see the same noise.
 func TestMeasurePushesWithAReplica(t *testing.T) {
 	if !selected(t) {
 		return
 	}
-	const round, interval, layerSize, limit = 3 * time.Second, 50 * time.Millisecond, 256 << 10, 1.2
+	// The interval does not divide the periods of the background jobs. Otherwise all ticks of a round would hit a push, or none.
+	const round, interval, layerSize = 6 * time.Second, 49 * time.Millisecond, 256 << 10
 	without := harness.NewCluster(t, harness.NewBucket(t), harness.Options{NoAccessLog: true})
 	with := harness.NewCluster(t, harness.NewBucket(t), harness.Options{NoAccessLog: true, ExtraYAML: "replica:\n" + newDistantBucket(t).YAML()})
 	var images atomic.Int64
@@ -51,30 +52,22 @@ func TestMeasurePushesWithAReplica(t *testing.T) {
 	}
 	admin := with.Nodes[0]
 	catchUp := func() { admin.MustCLI("storage", "status", "--wait", "100s") }
-	push(without, interval/2, 3*round) // The first pass of the scrub must outlast a round.
-	push(with, interval/2, 3*round)
+	push(without, interval/2, 3*round/2) // The first pass of the scrub must outlast a round.
+	push(with, interval/2, 3*round/2)
 	catchUp()
 
-	var base, again, copying, scrubbing []time.Duration
-	for range max(1, int(20**benchScale)) {
-		base = append(base, push(without, interval, round)...)
-		copying = append(copying, push(with, interval, round)...)
+	var base, copying, scrubbing loadgen.Rounds
+	for range max(1, int(11**benchScale)) {
+		base = append(base, push(without, interval, round))
+		copying = append(copying, push(with, interval, round))
 		catchUp()
-		again = append(again, push(without, interval, round)...)
 		admin.MustCLI("storage", "scrub")
-		scrubbing = append(scrubbing, push(with, interval, round)...)
+		scrubbing = append(scrubbing, push(with, interval, round))
 		admin.MustCLI("storage", "scrub", "--cancel")
 		catchUp()
 	}
-	for _, percentile := range []int{50, 90, 99} {
-		baseline := harness.Percentile(slices.Concat(base, again), percentile)
-		ratio := func(took []time.Duration) float64 {
-			return float64(harness.Percentile(took, percentile)) / float64(baseline)
-		}
-		t.Logf("p%v: %v without a replica (its halves: %.2f and %.2f); copying %.2f times, copying and scrubbing %.2f times",
-			percentile, baseline, ratio(base), ratio(again), ratio(copying), ratio(scrubbing))
-	}
-	t.Logf("%d pushes in each scenario; the target for the p99 is at most %v times", len(copying), limit)
+	t.Logf("pushes while copying (the target for the p99 is 1.2): %s", copying.Compare(base))
+	t.Logf("pushes while copying and scrubbing: %s", scrubbing.Compare(base))
 }
 
 // TestMeasureMemoryOfCopyingAndScrubbing reports the peak heap of a node that fills a new replica and then scrubs both stores, for

@@ -19,7 +19,7 @@ import (
 var verifiedImages = flag.Int("perf.images", 1500, "number of images that TestMeasureSignatureVerification verifies in each round")
 
 // The rounds are many and short for the same reason as plannedRounds.
-const verifyRounds, verifyRound = 16, 2 * time.Second
+const verifyRounds, verifyRound = 11, 3 * time.Second
 
 // TestMeasureSignatureVerification measures manifest pushes and pulls on the leader while signatures are verified. Before
 // each busy round a signer gets a new key, so that all signatures are read and verified again. The quiet rounds have no
@@ -39,18 +39,20 @@ func TestMeasureSignatureVerification(t *testing.T) {
 		harness.Must(t, err)
 		return count
 	}
-	// Both are indexed by the kind of round: busy, even quiet and odd quiet.
-	var pushes, pulls [3]loadgen.Probe
-	round := func(name string, kind int) {
+	type scenario struct{ pushes, pulls loadgen.Rounds }
+	var busy, quiet scenario
+	round := func(name string, s *scenario) {
 		ctx, stop := context.WithCancel(t.Context())
+		var pulls loadgen.Probe
 		var pullers sync.WaitGroup
 		for c := range 4 {
-			pullers.Go(func() { pulls[kind].Pull(ctx, n, c, *verifiedImages) })
+			pullers.Go(func() { pulls.Pull(ctx, n, c, *verifiedImages) })
 		}
-		pushes[kind].Merge(loadgen.WithProbe(t, n, name, func(*loadgen.Probe) { harness.Sleep(ctx, verifyRound) }))
+		s.pushes.Add(loadgen.WithProbe(t, n, name, func(*loadgen.Probe) { harness.Sleep(ctx, verifyRound) }))
 		stop()
 		pullers.Wait()
-		harness.Must(t, pulls[kind].Err)
+		harness.Must(t, pulls.Err)
+		s.pulls.Add(&pulls)
 	}
 	loadgen.WithProbe(t, n, "warm", func(*loadgen.Probe) { harness.Sleep(t.Context(), 5*time.Second) })
 	var counts []float64
@@ -65,7 +67,7 @@ func TestMeasureSignatureVerification(t *testing.T) {
 			}
 			return nil
 		})
-		round(fmt.Sprint("busy", i), 0)
+		round(fmt.Sprint("busy", i), &busy)
 		counts = append(counts, examined()-before)
 		n.ApplyPolicy("require: []\n")
 		harness.Eventually(t, time.Minute, "verification to finish", func() error {
@@ -75,26 +77,15 @@ func TestMeasureSignatureVerification(t *testing.T) {
 			}
 			return nil
 		})
-		round(fmt.Sprint("quiet", i), 1+i%2)
+		round(fmt.Sprint("quiet", i), &quiet)
 	}
 	if slices.Sort(counts); counts[0] < 2 || counts[len(counts)-1] >= float64(*verifiedImages) {
 		t.Errorf("verification did not run throughout the busy rounds: %v of %d images", counts, *verifiedImages)
 	}
 	t.Logf("%d rounds of %v, with %v to %v verifications in each, median %v",
 		verifyRounds, verifyRound, counts[0], counts[len(counts)-1], counts[len(counts)/2])
-	for name, by := range map[string]*[3]loadgen.Probe{"pushes": &pushes, "pulls": &pulls} {
-		at := func(p int, kinds ...int) float64 {
-			var took []time.Duration
-			for _, kind := range kinds {
-				took = append(took, by[kind].LatenciesDuring(time.Time{}, time.Now())...)
-			}
-			return harness.Percentile(took, p).Seconds() * 1000
-		}
-		t.Logf("%d %s during verification: p50 %.2f ms, p99 %.2f ms; in quiet rounds: p50 %.2f ms, p99 %.2f ms",
-			len(by[0].Done), name, at(50, 0), at(99, 0), at(50, 1, 2), at(99, 1, 2))
-		t.Logf("%s: p99 %.2f times that of the quiet rounds; the goal is 1.1, and the noise between quiet rounds is %.2f",
-			name, at(99, 0)/at(99, 1, 2), at(99, 1)/at(99, 2))
-	}
+	t.Logf("pushes during verification (the target for the p99 is 1.2): %s", busy.pushes.Compare(quiet.pushes))
+	t.Logf("pulls during verification (the target for the p99 is 1.2): %s", busy.pulls.Compare(quiet.pulls))
 }
 
 func fillSigned(t *testing.T, n *harness.Node, q harness.Signer, count int) {
