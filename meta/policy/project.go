@@ -118,34 +118,9 @@ func (c compiledProject) keys() map[string]bool {
 type projectIndex struct {
 	byName shardedMap[compiledProject]
 	// naming lists the projects that refer to a principal, sorted.
-	naming shardedMap[[]string]
+	naming shardedMap[nameList]
 	// count is the number of projects, and granting the number of projects with a rule or a robot.
 	count, granting int
-}
-
-// shardedMap is a map whose copies share all shards that they have not changed.
-type shardedMap[V any] [256]map[string]V
-
-// shardOf hashes a key with FNV-1a.
-func shardOf(key string) byte {
-	sum := uint32(2166136261)
-	for i := range len(key) {
-		sum = (sum ^ uint32(key[i])) * 16777619
-	}
-	return byte(sum ^ sum>>16)
-}
-
-func (m *shardedMap[V]) get(key string) V { return m[shardOf(key)][key] }
-
-// own returns the shard of a key for writing. It copies the shard unless copied says that this was done before.
-func (m *shardedMap[V]) own(key string, copied *[256]bool) map[string]V {
-	i := shardOf(key)
-	if !copied[i] {
-		shard := make(map[string]V, len(m[i])+1)
-		maps.Copy(shard, m[i])
-		m[i], copied[i] = shard, true
-	}
-	return m[i]
 }
 
 // noProjects is the index of Rules without projects.
@@ -155,8 +130,14 @@ var noProjects = &projectIndex{}
 // modified afterwards.
 func (r *Rules) WithProjects(rows map[string]*metav1.Project) *Rules {
 	next, index := *r, *r.projects
-	var copiedNames, copiedNaming [256]bool
-	added, removed := map[string][]string{}, map[string][]string{}
+	var copiedNames, copiedNaming copiedShards
+	changes := map[string]map[string]bool{}
+	change := func(key, name string, isAdded bool) {
+		if changes[key] == nil {
+			changes[key] = map[string]bool{}
+		}
+		changes[key][name] = isAdded
+	}
 	for name, row := range rows { // the order has no effect, because the lists are sorted below
 		old, shard := index.byName.get(name), index.byName.own(name, &copiedNames)
 		var compiled compiledProject
@@ -170,20 +151,17 @@ func (r *Rules) WithProjects(rows map[string]*metav1.Project) *Rules {
 		oldKeys := old.keys()
 		for key := range compiled.keys() {
 			if !oldKeys[key] {
-				added[key] = append(added[key], name)
+				change(key, name, true)
 			}
 			delete(oldKeys, key)
 		}
 		for key := range oldKeys {
-			removed[key] = append(removed[key], name)
+			change(key, name, false)
 		}
 	}
-	for key, names := range added {
-		index.naming.own(key, &copiedNaming)[key] = sortedSet(slices.Concat(index.naming.get(key), names))
-	}
-	for key, names := range removed {
+	for key, names := range changes {
 		shard := index.naming.own(key, &copiedNaming)
-		shard[key] = slices.DeleteFunc(slices.Clone(shard[key]), func(name string) bool { return slices.Contains(names, name) })
+		shard[key] = shard[key].with(names)
 		if len(shard[key]) == 0 {
 			delete(shard, key)
 		}
@@ -226,8 +204,10 @@ func (r *Rules) ProjectPolicy(name string) *metav1.Policy { return r.ofProject(n
 // ProjectNames returns the sorted names of all projects with a row.
 func (r *Rules) ProjectNames() []string {
 	names := make([]string, 0, r.projects.count)
-	for _, shard := range r.projects.byName {
-		names = slices.AppendSeq(names, maps.Keys(shard))
+	for _, group := range r.projects.byName {
+		for i := 0; group != nil && i < len(group); i++ {
+			names = slices.AppendSeq(names, maps.Keys(group[i]))
+		}
 	}
 	slices.Sort(names)
 	return names
@@ -236,9 +216,10 @@ func (r *Rules) ProjectNames() []string {
 // CountProjects returns the number of projects with a row.
 func (r *Rules) CountProjects() int { return r.projects.count }
 
-// ProjectsNaming returns the sorted projects whose members, robots or protections refer to a principal. The caller must
-// not modify the result.
-func (r *Rules) ProjectsNaming(principal string) []string { return r.projects.naming.get(principal) }
+// ProjectsNaming returns the sorted projects whose members, robots or protections refer to a principal.
+func (r *Rules) ProjectsNaming(principal string) []string {
+	return slices.Concat(r.projects.naming.get(principal)...)
+}
 
 // CountCreatedBy returns the number of projects whose creator is the subject.
 func (r *Rules) CountCreatedBy(subject string) int {
@@ -293,16 +274,18 @@ func (r Rights) projectRules(repository string, yield func(*metav1.Rule) bool) b
 	if r.rules.projects.granting == 0 {
 		return true
 	}
-	only := []string{project(repository)}
+	only := nameList{{project(repository)}}
 	for _, principal := range slices.Backward(r.principals) { // anonymous is last, because every public project names it
 		names := only
 		if repository == "" {
-			names = r.rules.ProjectsNaming(principal)
+			names = r.rules.projects.naming.get(principal)
 		}
-		for _, name := range names {
-			for _, rule := range r.rules.ofProject(name).byPrincipal[principal] {
-				if (repository == "" || Covers(rule.GetRepositories(), repository)) && !yield(rule) {
-					return false
+		for _, chunk := range names {
+			for _, name := range chunk {
+				for _, rule := range r.rules.ofProject(name).byPrincipal[principal] {
+					if (repository == "" || Covers(rule.GetRepositories(), repository)) && !yield(rule) {
+						return false
+					}
 				}
 			}
 		}

@@ -125,7 +125,7 @@ func checkWithin(project string, patterns []string) error {
 // exist. It must not belong to another admin, who could then no longer issue its secrets, and the same applies to the
 // robots of a group. The error does not reveal whether a robot exists.
 func (r Rights) MayName(project, principal string) error {
-	if slices.Contains(r.rules.ProjectsNaming(principal), project) {
+	if r.rules.ofProject(project).policyNames(principal) {
 		return nil
 	}
 	foreign := func(subject string) bool {

@@ -164,7 +164,7 @@ func (r *Rules) appendGranted(patterns []string, principal string) []string {
 
 // Names reports whether any rule, group or protection, in the policy or in a project, refers to the principal.
 func (r *Rules) Names(principal string) bool {
-	return r.policyNames(principal) || len(r.ProjectsNaming(principal)) > 0
+	return r.policyNames(principal) || len(r.projects.naming.get(principal)) > 0
 }
 
 func (r *Rules) policyNames(principal string) bool {
