@@ -26,10 +26,15 @@ type eventFeed struct {
 }
 
 // each calls fn with each event that concerns the mirror and its task, until fn returns false.
-func (f *eventFeed) each(v *meta.View, row *metav1.Mirror, fn func(meta.EventItem, *metav1.MirrorTask) bool) error {
+func (f *eventFeed) each(
+	v *meta.View, summary *eventSummary, row *metav1.Mirror, fn func(meta.EventItem, *metav1.MirrorTask) bool,
+) error {
 	gap, err := job.SkipTrimmed(v, &f.cursor)
 	f.trimmed = gap != nil
 	if err != nil {
+		return err
+	}
+	if err := summary.skip(v, row, f); err != nil {
 		return err
 	}
 	f.more, err = job.ReadEvents(v, &f.cursor, pageSize, feedPages, func(e meta.EventItem) bool {
@@ -52,11 +57,15 @@ func inProject(row *metav1.Mirror, repository string) bool {
 	return !limited || strings.HasPrefix(repository+"/", project+"/")
 }
 
+func mayNeedTask(action metav1.Action) bool {
+	return action == metav1.Action_ACTION_PIN || meta.ContentAction(action) != ""
+}
+
 // taskOf returns the task for an event, or nil if the event does not concern the mirror.
 func taskOf(v *meta.View, row *metav1.Mirror, e meta.EventItem) *metav1.MirrorTask {
 	rule, task := row.GetRule(), &metav1.MirrorTask{Repository: e.GetRepository(), Reference: e.GetTag()}
 	switch action := e.GetAction(); {
-	case (action != metav1.Action_ACTION_PIN && meta.ContentAction(action) == "") || !v.Mirrors().Takes(row, e.GetRepository()):
+	case !mayNeedTask(action) || !v.Mirrors().Takes(row, e.GetRepository()):
 	case e.GetCached(): // the mirror has not copied this tag, so the tag on the target is another one
 	case action == metav1.Action_ACTION_RENAME_REPOSITORY: // it needs a run, because the tags have no events
 		return task

@@ -84,3 +84,23 @@ func TestMoreMirrorsThanWorkersAllMakeProgress(t *testing.T) {
 		w.wantRemoteTags("p7/app", "late")
 	})
 }
+
+func TestMirrorsShareTheReadingOfOtherEvents(t *testing.T) {
+	withMirrorRig(t, plainRegistry, func(w *mirrorRig) {
+		allocations := func(first, end int) float64 {
+			for i := first; i < end; i++ {
+				w.do(`create_mirror {name: "p%d/dr" rule {repositories: "p%[1]d/**" remote: "far" remote_repositories: "p%[1]d/**" events: true}}`, i)
+			}
+			v := w.State().View()
+			defer v.Close()
+			return testing.AllocsPerRun(1, func() {
+				if _, err := w.m.Notices(v); err != nil {
+					t.Error(err)
+				}
+			})
+		}
+		if few, many := allocations(0, 20), allocations(20, 200); many > 12*few {
+			t.Errorf("the status of 20 mirrors needs %.0f allocations, and that of 200 needs %.0f", few, many)
+		}
+	})
+}

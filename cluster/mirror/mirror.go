@@ -101,6 +101,7 @@ type Mirrors struct {
 	cfg      Config
 	leading  atomic.Bool
 	complete completeLists
+	events   eventSummary
 	// verifying holds the names of the mirrors that this node is verifying.
 	verifying               sync.Map
 	copied, failures, bytes atomic.Uint64

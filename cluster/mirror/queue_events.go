@@ -25,7 +25,7 @@ func (q *queue) readEvents(v *meta.View) (err error) {
 		}
 	}
 	now, attached := time.Now(), map[string][]*entry{}
-	err = q.feed.each(v, q.row, func(e meta.EventItem, task *metav1.MirrorTask) bool {
+	err = q.feed.each(v, &q.m.events, q.row, func(e meta.EventItem, task *metav1.MirrorTask) bool {
 		var added []*entry
 		if len(q.entries) >= maxQueued {
 			return false

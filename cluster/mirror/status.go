@@ -104,7 +104,7 @@ func (m *Mirrors) describe(v *meta.View, row *metav1.Mirror, countAll bool) (out
 		if f.cursor, err = v.Mirrors().Cursor(row.GetName()); err != nil {
 			return nil, err
 		}
-		err = f.each(v, row, func(e meta.EventItem, _ *metav1.MirrorTask) bool {
+		err = f.each(v, &m.events, row, func(e meta.EventItem, _ *metav1.MirrorTask) bool {
 			since, out.EventsBehind = min(since, e.GetWallTime()), out.GetEventsBehind()+1
 			return countAll
 		})
