@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 
+	"google.golang.org/protobuf/encoding/protowire"
+
 	"github.com/pontoon-registry/pontoon/meta/retention"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
@@ -42,18 +44,36 @@ func followLog(pushes []localPush) {
 
 // addTypes fills in the artifact type of each tag.
 func (s *throttledScan) addTypes(tags []*retention.Tag) {
-	types, row := make(map[string]string, len(tags)), &metav1.Manifest{}
+	types := make(map[string]string, len(tags))
 	for _, t := range tags {
 		types[t.Image] = ""
 	}
 	s.each(rangeManifest, func(key, value []byte) {
-		if _, tagged := types[string(key)]; tagged && s.r.decode(key, value, row) && !IsImageType(row.GetArtifactType()) {
-			types[string(key)] = row.GetArtifactType()
+		artifactType := string(s.r.artifactType(key, value))
+		if _, tagged := types[string(key)]; tagged && !IsImageType(artifactType) {
+			types[string(key)] = artifactType
 		}
 	})
 	for _, t := range tags {
 		t.Type = types[t.Image]
 	}
+}
+
+// artifactType returns that field of an encoded metav1.Manifest, without decoding its annotations and digests.
+func (r *rows) artifactType(key, value []byte) (artifactType []byte) {
+	const artifactTypeField = 6
+	for len(value) > 0 {
+		number, _, size := protowire.ConsumeField(value)
+		if size < 0 {
+			r.decode(key, value, &metav1.Manifest{}) // reports the error
+			return nil
+		}
+		if number == artifactTypeField {
+			artifactType, _ = protowire.ConsumeBytes(value[1:])
+		}
+		value = value[size:]
+	}
+	return artifactType
 }
 
 // IsImageType reports whether an artifact type, or the media type of a configuration, is that of an OCI or Docker

@@ -100,7 +100,7 @@ func restoreEntries[T namedEntry](given, stored []T, show func(T) T) []T {
 }
 
 // mapped returns the result of change for each item, in a new slice.
-func mapped[T any](items []T, change func(T) T) (out []T) {
+func mapped[T, U any](items []T, change func(T) U) (out []U) {
 	for _, item := range items {
 		out = append(out, change(item))
 	}

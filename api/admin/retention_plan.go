@@ -220,10 +220,11 @@ func (p *planCall) sendVerdicts(j meta.Judgement, send func(*adminv1.PlanRetenti
 	p.unmatched, p.absent = slices.DeleteFunc(p.unmatched, matches), slices.DeleteFunc(p.absent, matches)
 	before := p.removedTags()
 	out := &adminv1.PlanRetentionResponse{}
+	counts := mapped(j.Rules, func(rule *metav1.RetentionRule) *ruleCount { return p.rules[retention.FullName(rule)] })
 	for chunk := range slices.Chunk(j.Verdicts, maxPageSize/4) {
 		out.Verdicts = out.Verdicts[:0]
 		for _, v := range chunk {
-			p.count(j, v)
+			p.count(j, counts, v)
 			p.delayed.add(j.Repository, v)
 			if v.Remove || !p.GetOnlyRemoved() {
 				out.Verdicts = append(out.Verdicts, &adminv1.Verdict{
@@ -244,7 +245,8 @@ func (p *planCall) sendVerdicts(j meta.Judgement, send func(*adminv1.PlanRetenti
 	return nil
 }
 
-func (p *planCall) count(j meta.Judgement, v *meta.Verdict) {
+// count adds a verdict to the summary and to counts, which has the entry of p.rules for each of j.Rules.
+func (p *planCall) count(j meta.Judgement, counts []*ruleCount, v *meta.Verdict) {
 	if meta.NamesReplacedImage(v.Name) {
 		p.countReplaced(j, v)
 		return
@@ -264,8 +266,8 @@ func (p *planCall) count(j meta.Judgement, v *meta.Verdict) {
 			p.unverified++
 		}
 	}
-	for _, rule := range j.Rules {
-		c := p.rules[retention.FullName(rule)]
+	for i, rule := range j.Rules {
+		c := counts[i]
 		if c == nil {
 			continue
 		}

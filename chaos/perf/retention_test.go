@@ -19,7 +19,7 @@ var plannedTags = flag.Int("perf.tags", 100_000, "number of tags in TestMeasureR
 
 // plannedRounds is high because pushes are slow for about two seconds in every twenty, with or without a plan. With few
 // rounds, the p99 would only show which round was hit.
-const plannedRounds = 30
+var plannedRounds = flag.Int("perf.plans", 30, "number of rounds in TestMeasureRetention")
 
 // plannedRules use push order, pulls and age. In each repository they delete all but the newest dev-* and pr-* tags.
 const plannedRules = `rules:
@@ -52,7 +52,7 @@ func TestMeasureRetention(t *testing.T) {
 	var summary string
 	allBusy, allQuiet := &loadgen.Probe{}, &loadgen.Probe{}
 	var halves [2]loadgen.Probe
-	for len(ratios) < plannedRounds {
+	for len(ratios) < *plannedRounds {
 		if t.Failed() || time.Since(began) > 15*time.Minute {
 			t.Fatalf("gave up after %d rounds, whose plans took %v", len(ratios), plans)
 		}
@@ -76,7 +76,7 @@ func TestMeasureRetention(t *testing.T) {
 		halves[len(ratios)%2].Merge(quiet)
 	}
 	slices.Sort(ratios)
-	t.Logf("%d plans (%s): median %v, longest %v; the goal is 10s", len(plans), summary, harness.Percentile(plans, 50), harness.Percentile(plans, 100))
+	t.Logf("%d plans (%s): median %v, longest %v; the goal is 5s", len(plans), summary, harness.Percentile(plans, 50), harness.Percentile(plans, 100))
 	t.Logf("pushes during plans: %v; in between: %v", allBusy, allQuiet)
 	t.Logf("p99 %.2f times that of the quiet rounds (%d rounds from %.2f to %.2f, median %.2f); the goal is 1.2",
 		ratio(allBusy, allQuiet), len(ratios), ratios[0], ratios[len(ratios)-1], ratios[len(ratios)/2])

@@ -41,6 +41,9 @@ var otherSite = regexp.MustCompile("` at the primary site|there( instead)?: (run
 
 // addLocalFlags is like suggest.AddFlags, but skips commands for another site, which this node's flags would not reach.
 func addLocalFlags(text, flags string, applies func(words []string) bool) string {
+	if !strings.Contains(text, "pontoon ") { // matching each line of a long table is slow
+		return text
+	}
 	var out strings.Builder
 	for line := range strings.Lines(text) {
 		if !otherSite.MatchString(line) {
