@@ -2,6 +2,7 @@ package meta
 
 import (
 	"cmp"
+	"maps"
 
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
@@ -96,8 +97,8 @@ func (v *View) try(commands []*metav1.Command) (t *txn, result *metav1.Result, e
 	t = &txn{}
 	t.dryRun, t.merging = true, v.merging
 	t.buf = writeBuffer{base: v.snap, writes: map[string]write{}}
-	if draft, ok := v.src.(*writeBuffer); ok {
-		t.buf.earlier = draft.earlier
+	if draft, ok := v.src.(*writeBuffer); ok && draft.earlier != nil {
+		t.buf.earlier, t.buf.room = draft.earlier, maps.Clone(draft.earlier.room)
 	}
 	t.src, t.index, t.clock, t.wall, t.system, t.rules = &t.buf, v.index+1, v.ClusterTime(), v.WallTime(), v.system, v.rules
 	t.verdicts, t.decoder.Version = v.verdicts, v.system.GetVersion()

@@ -41,6 +41,8 @@ type change struct {
 	events uint32
 	// dryRun is true if the command is only tried in a View.
 	dryRun bool
+	// shared is nil except during a step of ChangeObjects.
+	shared *sharedRow
 	commandState
 }
 

@@ -16,6 +16,20 @@ type writeBuffer struct {
 	earlier *draftWrites
 	// index has the keys of writes. It is nil until a scan finds more than maxUnindexedWrites.
 	index *keyIndex
+	// room holds, for each key range that isFull has counted, a number of rows that can still be added.
+	room map[byte]int
+}
+
+// isFull reports whether count, which counts rows of a key range, has reached the limit of that range. It calls count again only
+// after enough writes to reach the limit, so that adding many rows takes linear time.
+func (b *writeBuffer) isFull(in byte, limit int, count func() int) bool {
+	if b.room == nil {
+		b.room = map[byte]int{}
+	}
+	if b.room[in] <= 0 {
+		b.room[in] = limit - count()
+	}
+	return b.room[in] <= 0
 }
 
 // maxUnindexedWrites is the number of writes up to which a scan looks at each of them.
@@ -148,6 +162,9 @@ func (b *writeBuffer) del(key []byte) { b.add(write{key: string(key), del: true}
 
 func (b *writeBuffer) add(w write) {
 	b.writes[w.key] = w
+	if b.room[w.key[0]] > 0 {
+		b.room[w.key[0]]--
+	}
 	if b.index != nil {
 		b.index.add(w.key)
 	}
@@ -156,5 +173,5 @@ func (b *writeBuffer) add(w write) {
 // reset discards all writes.
 func (b *writeBuffer) reset() {
 	clear(b.writes)
-	b.index = nil
+	b.index, b.room = nil, nil
 }

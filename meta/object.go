@@ -155,6 +155,8 @@ func (t *txn) executeStep(step *metav1.ObjectStep) (result *metav1.Result, err e
 		}
 		return nil, t.setProjectMembers(members...)
 	}
+	t.shared = t.sharedRowOf(step.GetCommands())
+	defer func() { t.shared = nil }()
 	for _, nested := range step.GetCommands() {
 		if !t.changesSettings(nested) && !t.offboards(nested) {
 			return nil, invalid(metav1.Noun_NOUN_UNSPECIFIED, "objects: got a command that does not change a setting")
@@ -166,7 +168,7 @@ func (t *txn) executeStep(step *metav1.ObjectStep) (result *metav1.Result, err e
 			return nil, err
 		}
 	}
-	return result, nil
+	return result, t.storeSharedRow()
 }
 
 // membersOfOneProject returns the bodies of the commands if all of them set members of the same project, and otherwise nil.

@@ -238,6 +238,9 @@ func (t *txn) createPersonalProject(c *metav1.CreatePersonalProject) (*metav1.Re
 
 // editProject returns a copy of a project's row, or a new row if the project exists without one.
 func (t *txn) editProject(name string) (*metav1.Project, error) {
+	if t.shared != nil && t.shared.project != nil {
+		return t.shared.project, nil
+	}
 	if row := t.rules.Project(name); row != nil {
 		return proto.CloneOf(row), nil
 	}
@@ -252,6 +255,10 @@ func (t *txn) editProject(name string) (*metav1.Project, error) {
 
 // saveProject checks the limits and stores a project, which takes effect with the next command.
 func (t *txn) saveProject(row *metav1.Project) error {
+	if t.shared != nil {
+		t.shared.project = row
+		return nil
+	}
 	if err := policy.CheckProjectSize(row); err != nil {
 		return tooLarge(metav1.Noun_NOUN_PROJECT, "project %s: %v", row.GetName(), err)
 	}

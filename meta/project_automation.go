@@ -69,7 +69,7 @@ func (t *change) checkRoom(k namedKind, name string) error {
 		}
 	case full:
 		return tooLarge(k.noun, "project %s has the maximum of %d %s: delete one", project, k.perProject, k.plural)
-	case project == "" && len(t.namesIn(k.in, "")) >= k.registry:
+	case project == "" && t.buf.isFull(k.in, k.registry, func() int { return len(t.namesIn(k.in, "")) }):
 		return tooLarge(k.noun, "the cluster has the maximum of %d registry-wide %s: delete one", k.registry, k.plural)
 	}
 	return nil

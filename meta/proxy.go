@@ -306,7 +306,8 @@ func (t proxies) mayChange(old, p *metav1.Proxy) error {
 // checkNew rejects a new proxy that would exceed the limits or cover a reserved name.
 func (t proxies) checkNew(pattern string) error {
 	project, _, _ := strings.Cut(pattern, "/")
-	if len(t.tx.proxiesUnder("")) >= maxProxies || len(t.tx.proxiesUnder(project+"/")) >= maxProjectProxies {
+	isFull := t.tx.buf.isFull(rangeProxy, maxProxies, func() int { return len(t.tx.proxiesUnder("")) })
+	if isFull || len(t.tx.proxiesUnder(project+"/")) >= maxProjectProxies {
 		return tooLarge(metav1.Noun_NOUN_PROXY,
 			"a project may have %d caches, and the cluster %d: delete one", maxProjectProxies, maxProxies)
 	}

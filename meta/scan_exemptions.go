@@ -199,7 +199,7 @@ func (t *change) setExemption(c *metav1.SetExemption) (*metav1.Result, error) {
 	if err := checkName(metav1.Noun_NOUN_VERDICT, "name of the exemption", name); err != nil {
 		return nil, err
 	}
-	all := slices.DeleteFunc(t.exemptions(pattern), func(o *metav1.Exemption) bool { return o.GetUntil() <= t.wall })
+	all := slices.DeleteFunc(t.editExemptions(pattern), func(o *metav1.Exemption) bool { return o.GetUntil() <= t.wall })
 	var existing *metav1.Exemption
 	if i := slices.IndexFunc(all, func(o *metav1.Exemption) bool { return o.GetName() == name && o.GetRepositories() == pattern }); i >= 0 {
 		existing = all[i]
@@ -232,10 +232,24 @@ func (t *change) setExemption(c *metav1.SetExemption) (*metav1.Result, error) {
 				name, strings.TrimSpace(e.GetId()+" "+e.GetPackage()), (e.GetUntil()-t.wall)/units.Second, e.GetReason()),
 		})
 	}
-	if key := exemptionKey(nil, pattern); len(all) == 0 {
-		t.del(key)
-	} else {
-		t.put(key, &metav1.Exemptions{Exemptions: all})
-	}
+	t.putExemptions(exemptionKey(nil, pattern), &metav1.Exemptions{Exemptions: all})
 	return nil, nil
+}
+
+func (t *change) editExemptions(pattern string) []*metav1.Exemption {
+	if t.shared != nil && t.shared.exemptions != nil {
+		return t.shared.exemptions.GetExemptions()
+	}
+	return t.exemptions(pattern)
+}
+
+func (t *change) putExemptions(key []byte, row *metav1.Exemptions) {
+	switch {
+	case t.shared != nil:
+		t.shared.exemptions = row
+	case len(row.GetExemptions()) == 0:
+		t.del(key)
+	default:
+		t.put(key, row)
+	}
 }

@@ -33,6 +33,7 @@ func (d *Draft) Apply(c *metav1.Command) (*metav1.Result, error) {
 			d.writes.add(w)
 		}
 	}
+	d.writes.room = t.buf.room
 	d.view.system, d.view.rules, d.view.verdicts = t.system, t.rules, t.verdicts
 	return result, nil
 }
@@ -50,6 +51,7 @@ func (d *Draft) Observe(claims []*metav1.ObjectClaim) error {
 type draftWrites struct {
 	rows map[string]write
 	keys keyIndex
+	room map[byte]int // of the last command's writeBuffer
 }
 
 func (d *draftWrites) add(w write) {

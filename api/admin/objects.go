@@ -9,9 +9,7 @@ import (
 	"math/rand/v2"
 	"regexp"
 	"slices"
-	"strconv"
-	"strings"
-	"sync"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/semaphore"
@@ -47,6 +45,8 @@ type objectService struct {
 	// delay unrelated ones.
 	retryLock         *semaphore.Weighted
 	objectsPerCommand int
+	// listed is the last kind that a list has read and that needs several pages, or nil.
+	listed atomic.Pointer[listedKind]
 }
 
 func newObjectService(c Config) *objectService {
@@ -99,79 +99,6 @@ func (v callerView) recordedSource(source string, scope objectScope) string {
 		project = policy.CommonProject(slices.Min(scope.change))
 	}
 	return project + "/" + source
-}
-
-func (s *objectService) ListObjects(ctx context.Context, req *adminv1.ListObjectsRequest) (*adminv1.ListObjectsResponse, error) {
-	n, err := pageSize(req.GetPageSize())
-	if err == nil && req.GetSource() != "" {
-		err = checkSource(req.GetSource())
-	}
-	if err := cmp.Or(err, checkProject(req.GetProject())); err != nil {
-		return nil, err
-	}
-	digits, name, _ := strings.Cut(cmp.Or(req.GetPageToken(), "0"), ":")
-	number, err := strconv.ParseUint(digits, 10, 8)
-	if err != nil {
-		return nil, invalidField(metav1.Noun_NOUN_CURSOR, "page_token", "expected a token from a previous page")
-	}
-	out, last, size := &adminv1.ListObjectsResponse{}, objectRef{metav1.ObjectKind(number), name}, 0
-	return out, viewAsCaller(ctx, s.projects.ledger, "", func(v callerView) error {
-		reader, logins := s.newReader(v.View), sync.OnceValue(s.projects.logins)
-		for _, kind := range slices.Sorted(maps.Keys(s.kinds)) {
-			if kind < last.kind || (len(req.GetKinds()) > 0 && !slices.Contains(req.GetKinds(), kind)) {
-				continue
-			}
-			objects := reader.loadVisible(v.rights, kind, cmp.Or(firstComponent(req.GetName()), req.GetProject()))
-			for _, name := range slices.Sorted(maps.Keys(objects)) {
-				ref := objectRef{kind, name}
-				if ref.compare(last) <= 0 || cmp.Or(req.GetName(), name) != name {
-					continue
-				}
-				if !v.selects(req, objects[name].GetSource(), reader.scope(objects[name])) {
-					continue
-				}
-				if len(out.GetObjects()) == n || size > maxObjectPageBytes {
-					out.NextPageToken = strconv.Itoa(int(last.kind)) + ":" + last.name
-					return reader.err
-				}
-				shown := reader.show(objects[name], v.rights)
-				if x, ok := v.Access().Automation(kind, name); ok && !x.Paused() {
-					shown.Stopped = logins().stopReason(v.Access(), x)
-				}
-				out.Objects, last, size = append(out.Objects, shown), ref, size+proto.Size(objects[name])
-			}
-		}
-		return reader.err
-	})
-}
-
-// kindsNamedByProject are the kinds whose objects only the reviewers of the project in their name can see.
-var kindsNamedByProject = []metav1.ObjectKind{
-	metav1.ObjectKind_OBJECT_KIND_PROJECT, metav1.ObjectKind_OBJECT_KIND_MEMBER, metav1.ObjectKind_OBJECT_KIND_IMMUTABLE_TAGS,
-	metav1.ObjectKind_OBJECT_KIND_SIGNER, metav1.ObjectKind_OBJECT_KIND_SIGNATURE_RULE, metav1.ObjectKind_OBJECT_KIND_VULNERABILITY_RULE,
-	metav1.ObjectKind_OBJECT_KIND_QUOTA, metav1.ObjectKind_OBJECT_KIND_DESCRIPTION, metav1.ObjectKind_OBJECT_KIND_RETENTION_SCHEDULE,
-}
-
-// loadVisible is like load, but may omit the objects of projects that the caller cannot review.
-func (r *objectReader) loadVisible(rights policy.Rights, kind metav1.ObjectKind, first string) map[string]*adminv1.Object {
-	patterns := rights.Reach(policy.Review)
-	inProject := slices.Contains(kindsNamedByProject, kind)
-	if first != "" || !inProject || len(patterns) >= maxPartialLoads || slices.Contains(patterns, policy.Everything) {
-		return r.load(kind, first)
-	}
-	objects := map[string]*adminv1.Object{}
-	for _, pattern := range patterns {
-		maps.Copy(objects, r.load(kind, firstComponent(pattern)))
-	}
-	return objects
-}
-
-// selects reports whether the caller may see an object, and it matches the filters for project and source.
-func (v callerView) selects(req *adminv1.ListObjectsRequest, source string, scope objectScope) bool {
-	return cmp.Or(req.GetProject(), scope.project) == scope.project && scope.visibleTo(v.rights) &&
-		(req.GetSource() == "" ||
-			(source == req.GetSource() && !v.rights.Allows(policy.Administer, "")) ||
-			source == v.recordedSource(req.GetSource(), scope))
 }
 
 func (s *objectService) ApplyObjects(ctx context.Context, req *adminv1.ApplyObjectsRequest) (*adminv1.ApplyObjectsResponse, error) {

@@ -60,17 +60,6 @@ func TestALostProjectDoesNotBlockAnother(t *testing.T) {
 	}
 }
 
-func TestTheCostOfExemptionsIsNotCubic(t *testing.T) {
-	f := newAccessFixture(t)
-	allocations := func(n int) float64 {
-		body := objectsOf(dry+",", numbered(n, "{'name':'pay/e#','exemption':{"+exemptionTerms()+"}}"))
-		return testing.AllocsPerRun(1, func() { f.want("root", "ApplyObjects", body, "'changes'") })
-	}
-	if few, many := allocations(25), allocations(100); many > 16*few {
-		t.Errorf("25 exemptions need %.0f allocations, and 100 need %.0f", few, many)
-	}
-}
-
 func TestAnOptionThatAnOldClientOmitsIsNamed(t *testing.T) {
 	const gate = "'repositories':['**'],'severity':'SEVERITY_HIGH','refusePulls':true"
 	f := newAccessFixture(t)

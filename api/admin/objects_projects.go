@@ -251,18 +251,25 @@ func (immutableTagsKind) uses(_ *meta.View, o *adminv1.Object) []objectRef {
 	return principalRefs(slices.Concat(o.GetImmutableTags().GetMove(), o.GetImmutableTags().GetDelete())...)
 }
 
+func immutableTagsCommand(c *objectChange) *metav1.Command {
+	project, name := splitObjectName(c.name)
+	spec := cmp.Or(c.want.GetImmutableTags(), &metav1.Protection{})
+	set := &metav1.SetProjectProtection{Project: project, Protection: renamed(spec, name)}
+	if c.want == nil {
+		set.Edit = metav1.EntryEdit_ENTRY_EDIT_DELETE
+	}
+	return &metav1.Command{Kind: &metav1.Command_SetProjectProtection{SetProjectProtection: set}}
+}
+
 // writeImmutableTags adds rules before it deletes others, so that an interruption never leaves tags unprotected.
 func (s projectService) writeImmutableTags(_ context.Context, p *objectPlan) error {
 	var former []*metav1.Protection
 	const kind = metav1.ObjectKind_OBJECT_KIND_IMMUTABLE_TAGS
-	for _, c := range slices.Concat(p.upserts(kind), p.deletions(kind)) {
-		project, name := splitObjectName(c.name)
-		spec := cmp.Or(c.want.GetImmutableTags(), &metav1.Protection{})
-		set := &metav1.SetProjectProtection{Project: project, Protection: renamed(spec, name)}
-		if c.want == nil {
-			set.Edit = metav1.EntryEdit_ENTRY_EDIT_DELETE
-		}
-		p.runOne(c, &metav1.Command{Kind: &metav1.Command_SetProjectProtection{SetProjectProtection: set}})
+	changes := slices.Concat(p.upserts(kind), p.deletions(kind))
+	p.runInBatches(changes, immutableTagsCommand)
+	for _, c := range changes {
+		project, _ := splitObjectName(c.name)
+		spec := c.want.GetImmutableTags()
 		if suspect := filter(slices.Concat(spec.GetTags(), spec.GetExceptTags()), looksLikeRegexp.MatchString); len(suspect) > 0 {
 			p.warn(regexpWarning + ": " + joinFirst(suspect))
 		}

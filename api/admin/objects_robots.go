@@ -238,10 +238,20 @@ func writeRobots(_ context.Context, p *objectPlan) error {
 		holders[value] = c.name
 	}
 	p.deleteRenamedRobots(holders)
-	for _, c := range p.upserts(metav1.ObjectKind_OBJECT_KIND_ROBOT) {
+	changes := p.upserts(metav1.ObjectKind_OBJECT_KIND_ROBOT)
+	settings := func(c *objectChange) *metav1.Command {
+		return robotChange(firstComponent(c.name), projectRobot(c.want), metav1.EntryEdit_ENTRY_EDIT_UNSPECIFIED).command
+	}
+	// A new robot cannot log in yet. For other robots, the settings must change together with the secret and the state.
+	p.runInBatches(filter(changes, func(c *objectChange) bool { return c.stored == nil && !c.isPolicyRobot() }), settings)
+	for _, c := range changes {
 		var commands []*metav1.Command
-		if project, _ := splitObjectName(c.name); project != "" && changesRobotSettings(c) {
-			commands = append(commands, robotChange(project, projectRobot(c.want), metav1.EntryEdit_ENTRY_EDIT_UNSPECIFIED).command)
+		switch {
+		case c.isPolicyRobot():
+		case c.stored == nil && p.view.rules().Robot(policy.KindRobot+c.name) == nil: // its creation was rejected
+			continue
+		case c.stored != nil && changesRobotSettings(c):
+			commands = append(commands, settings(c))
 		}
 		if policy.KindRobot+c.name != p.view.id.Subject {
 			p.writeLogin(c, commands...)
