@@ -6,7 +6,8 @@ package cmd_test
 // folder below. Every package needs an entry.
 var allowedImports = map[string][]string{
 	"proto/*":                            {"proto/*"},
-	"meta/kv":                            {},
+	"meta/blockcache":                    {},
+	"meta/kv":                            {"meta/blockcache"},
 	"meta/policy":                        {"proto/*"},
 	"blobs":                              {},
 	"blobs/pemfile":                      {},

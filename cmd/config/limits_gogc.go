@@ -7,6 +7,8 @@ import (
 	"runtime/metrics"
 	"sync"
 	"time"
+
+	"github.com/pontoon-registry/pontoon/meta/blockcache"
 )
 
 const (
@@ -79,8 +81,10 @@ func readHeapUsage() heapUsage {
 	return heapUsage{allocated: s[0].Value.Uint64(), held: s[1].Value.Uint64() - s[2].Value.Uint64()}
 }
 
-// releaseUnusedMemory collects twice, because a buffer in a sync.Pool survives the first collection.
+// releaseUnusedMemory frees large block caches and garbage. It collects twice, because a buffer in a sync.Pool survives
+// the first collection.
 func releaseUnusedMemory() {
+	blockcache.Trim()
 	runtime.GC()
 	debug.FreeOSMemory()
 }

@@ -9,6 +9,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/pontoon-registry/pontoon/meta/blockcache"
 )
 
 // Reader reads rows. Store, Snapshot and Batch implement it.
@@ -31,6 +33,8 @@ type Store struct {
 	disk       *reserveFS
 	background *backgroundErrors
 	monitor    *fatalMonitor
+	// unregisterCache must be called before db is closed.
+	unregisterCache func()
 	// broken holds the error of the first write that panicked.
 	broken atomic.Pointer[error]
 }
@@ -56,7 +60,7 @@ func openOn(disk *reserveFS, dir string, o Options) (s *Store, err error) {
 		installMonitor(s.monitor, opts)
 	}
 	s.opts = opts
-	s.db, err = pebble.Open(dir, opts)
+	s.db, s.unregisterCache, err = blockcache.Open(dir, opts)
 	if err != nil {
 		s.disk.release()
 		return nil, err
@@ -84,6 +88,7 @@ func OpenMemory() (*Store, error) {
 // an error. After a write has panicked, Close releases nothing and returns an error: the process should exit, and
 // recovers from the log at its next start.
 func (s *Store) Close() error {
+	s.unregisterCache()
 	return s.write("close", func() error {
 		defer s.disk.release()
 		s.monitor.running.Store(false)

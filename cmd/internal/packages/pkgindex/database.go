@@ -15,6 +15,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/pontoon-registry/pontoon/cluster/pace"
+	"github.com/pontoon-registry/pontoon/meta/blockcache"
 )
 
 const (
@@ -30,6 +31,7 @@ const (
 // because Pebble panics if it cannot write one. After a crash it holds a prefix of the committed batches.
 type database struct {
 	*pebble.DB
+	unregisterCache func()
 	// fail records the first error, which closes failed and which err then returns.
 	fail   func(error)
 	failed <-chan struct{}
@@ -57,8 +59,13 @@ func openDatabase(fs vfs.FS, dir string) (_ *database, err error) {
 	// The default scheduler wakes ten times a second.
 	o.Experimental.CompactionScheduler = pebble.NewConcurrencyLimitSchedulerWithNoPeriodicGrantingForTest()
 	o.Levels[0].FilterPolicy = bloom.FilterPolicy(10)
-	db.DB, err = pebble.Open(dir, o)
+	db.DB, db.unregisterCache, err = blockcache.Open(dir, o)
 	return db, err
+}
+
+func (db *database) Close() error {
+	db.unregisterCache()
+	return db.DB.Close()
 }
 
 // removeLogs deletes the empty write-ahead logs that Pebble creates in any case. Open would flush them, and would retry forever

@@ -1,0 +1,48 @@
+// Package blockcache creates the block caches of a process's Pebble databases, so that an idle node can release their memory.
+package blockcache
+
+import (
+	"sync"
+
+	"github.com/cockroachdb/pebble/v2"
+)
+
+// maxKept is the size of the blocks up to which Trim leaves a cache unchanged, in bytes.
+const maxKept = 4 << 20
+
+var (
+	mu     sync.Mutex // guards caches
+	caches = map[*pebble.Cache]struct{}{}
+)
+
+// Open is like pebble.Open, with a cache of o.CacheSize bytes that Trim can empty. Call unregister before closing the database.
+func Open(dir string, o *pebble.Options) (db *pebble.DB, unregister func(), err error) {
+	cache := pebble.NewCache(o.CacheSize)
+	defer cache.Unref() // the database has its own reference
+	o = o.Clone()
+	o.Cache = cache
+	db, err = pebble.Open(dir, o)
+	if err != nil {
+		return nil, nil, err
+	}
+	mu.Lock()
+	defer mu.Unlock()
+	caches[cache] = struct{}{}
+	return db, func() {
+		mu.Lock()
+		defer mu.Unlock()
+		delete(caches, cache)
+	}, nil
+}
+
+// Trim empties each cache that holds more than 4 MiB. The caches keep their capacity, and later reads fill them again.
+func Trim() {
+	mu.Lock()
+	defer mu.Unlock()
+	for cache := range caches {
+		if cache.Size() > maxKept {
+			release := cache.Reserve(int(cache.MaxSize())) // evicts all blocks
+			release()
+		}
+	}
+}
