@@ -36,6 +36,7 @@ require (
 	github.com/hashicorp/raft-autopilot v0.3.0 // promotes and removes Raft members safely; Pontoon supplies the choice of voters
 	github.com/hashicorp/raft-boltdb/v2 v2.3.1 // stores the Raft log; limits the versions of raft and memberlist (see above)
 	github.com/microcosm-cc/bluemonday v1.0.27 // READMEs in the console: sanitizes the rendered HTML against an allowlist, independently of the Markdown renderer
+	github.com/minio/crc64nvme v1.1.1 // Azure's CRC-64 with vector instructions; hash/crc64 costs as much CPU time as SHA-256
 	github.com/notaryproject/notation-core-go v1.3.0 // Notation signatures: JWS and COSE
 	github.com/notaryproject/notation-go v1.3.2 // Notation signatures: evaluates trust policies as notation does
 	github.com/notaryproject/tspclient-go v1.0.0 // tests: Notation's client for the timestamp authority
@@ -173,6 +174,7 @@ require (
 	github.com/in-toto/in-toto-golang v0.11.0 // indirect
 	github.com/inconshreveable/mousetrap v1.1.0 // indirect
 	github.com/jedisct1/go-minisign v0.0.0-20211028175153-1c139d1cc84b // indirect
+	github.com/klauspost/cpuid/v2 v2.4.0 // indirect
 	github.com/kr/pretty v0.3.1 // indirect
 	github.com/kr/text v0.2.0 // indirect
 	github.com/kylelemons/godebug v1.1.0 // indirect

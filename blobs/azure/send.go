@@ -7,20 +7,17 @@ import (
 	"encoding/binary"
 	"fmt"
 	"hash"
-	"hash/crc64"
 	"io"
 	"io/fs"
 	"sync"
 
 	"github.com/Azure/azure-sdk-for-go/sdk/storage/azblob/blob"
 	"github.com/Azure/azure-sdk-for-go/sdk/storage/azblob/blockblob"
+	"github.com/minio/crc64nvme"
 
 	"github.com/pontoon-registry/pontoon/blobs"
 	"github.com/pontoon-registry/pontoon/blobs/internal/objstore"
 )
-
-// crc64Table is the table of the header x-ms-content-crc64.
-var crc64Table = crc64.MakeTable(0x9A6C9329AC4BC9B5)
 
 // errDamaged means that Azure received other bytes than were sent.
 var errDamaged = fmt.Errorf("the request was damaged in transit: %w", blobs.ErrUnavailable)
@@ -86,7 +83,7 @@ func (r *requestBody) checksum() []byte {
 // which needs only one pass over the bytes. Azurite sends none.
 func (s *Store) stage(ctx context.Context, name, id string, c objstore.Content) error {
 	return s.send(ctx, s.call, c, func(ctx context.Context, body *requestBody) error {
-		body.sum = crc64.New(crc64Table)
+		body.sum = crc64nvme.New()
 		out, err := s.blob(name).StageBlock(ctx, id, body, nil)
 		if err == nil && len(out.ContentCRC64) > 0 && !bytes.Equal(out.ContentCRC64, body.checksum()) {
 			return errDamaged
