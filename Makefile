@@ -211,7 +211,7 @@ mod-check:
 # Each item of SOAK and NIGHTLY is the arguments of one call of make, and one job of .github/workflows/nightly.yml.
 PARTS   = $(sort $(shell find chaos/soak -name '*_test.go' -exec dirname {} +))
 SOAK    = $(foreach part,$(PARTS),'soak PART=$(part)') 'product DURATION=1h' browser test-full race
-NIGHTLY = $(SOAK) conformance docker containerd chaos 'chaos REGIONS=3 DURATION=30m' chaos-exhibits 'mistakes PAIRS=alone' dialects traces sim fuzz
+NIGHTLY = $(SOAK) conformance docker containerd chaos 'chaos REGIONS=3 DURATION=30m' chaos-exhibits 'mistakes PAIRS=alone' dialects traces sim fuzz year
 
 nightly-jobs: ## list the arguments of make for each nightly job
 	@printf '%s\n' $(NIGHTLY)
@@ -308,6 +308,10 @@ dialects: install-test ## test storage, garbage collection and backups against a
 product: ## compare the whole product with its model on new seeds for DURATION (5m), and save each failure as a test (SEED)
 	run=$$(.ci/marked product cmd/internal/testsupport/producttest); $(MEMORY) $(E2E) -timeout 0 ./cmd/internal/testsupport/producttest -run "$$run" \
 		-product.duration=$(or $(DURATION),5m) -product.seed=$(or $(SEED),0) -product.save=testdata
+
+year: ## use a registry for a simulated year, and check that only the documented data grows
+	run=$$(.ci/marked year cmd/internal/testsupport/producttest); $(MEMORY) GOGC=300 $(E2E) -timeout 1h -cpu 1 \
+		./cmd/internal/testsupport/producttest -run "$$run" -product.year
 
 sim: ## simulate NODES (3) nodes with faults for DURATION (1h) of simulated time (SEED)
 	run=$$(.ci/marked sim cluster); go test -count=1 -v -timeout 1h ./cluster -run "$$run" \

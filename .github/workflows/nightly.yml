@@ -14,7 +14,7 @@ defaults:
 
 jobs:
   # The Makefile lists the jobs: each part of make soak, which includes the race detector and the whole-product test, and the
-  # targets in NIGHTLY, such as conformance, docker, containerd, chaos and chaos-exhibits.
+  # targets in NIGHTLY, such as conformance, docker, containerd, chaos, chaos-exhibits and year.
   list:
     runs-on: ubuntu-24.04
     timeout-minutes: 5

@@ -27,23 +27,23 @@ var artifacts sync.Map // by name
 func artifactOf(name string) *artifact {
 	stored, ok := artifacts.Load(name)
 	if !ok {
-		stored, _ = artifacts.LoadOrStore(name, buildArtifact(name))
+		stored, _ = artifacts.LoadOrStore(name, buildImage(name, model.Images[name], artifactOf))
 	}
 	return stored.(*artifact)
 }
 
-func buildArtifact(name string) *artifact {
+// buildImage builds an artifact. find returns its platforms and its subject.
+func buildImage(name string, image model.Image, find func(string) *artifact) *artifact {
 	describe := func(mediaType string, content []byte, more string) string {
 		return fmt.Sprintf(`{"mediaType":%q,"digest":%q,"size":%d%s}`, mediaType, blobDigest(content), len(content), more)
 	}
-	image := model.Images[name]
 	if image.Key != "" {
-		return buildSignature(image)
+		return buildSignature(image.Key, find(image.Subject))
 	}
 	var parts []string
 	for i, child := range image.Children {
 		platform := fmt.Sprintf(`,"platform":{"os":"linux","architecture":%q}`, []string{"amd64", "arm64"}[i])
-		parts = append(parts, describe(manifestType, artifactOf(child).body, platform))
+		parts = append(parts, describe(manifestType, find(child).body, platform))
 	}
 	if len(parts) > 0 {
 		body := fmt.Appendf(nil, `{"schemaVersion":2,"mediaType":%q,"manifests":[%s]}`, indexType, strings.Join(parts, ","))
@@ -52,7 +52,7 @@ func buildArtifact(name string) *artifact {
 	blobs := [][]byte{fmt.Appendf(nil, `{"os":"linux","architecture":"amd64","author":%q}`, name)}
 	configType, layerType, subject := "application/vnd.oci.image.config.v1+json", "application/vnd.oci.image.layer.v1.tar", ""
 	if image.Subject != "" {
-		of := artifactOf(image.Subject)
+		of := find(image.Subject)
 		configType, layerType, subject = "application/spdx+json", "application/spdx+json", `,"subject":`+describe(of.mediaType, of.body, "")
 	}
 	for _, layer := range image.Layers {

@@ -62,16 +62,16 @@ func publicKey(name string) []byte {
 }
 
 // buildSignature returns a referrer as in https://github.com/sigstore/cosign/blob/main/specs/SIGNATURE_SPEC.md.
-func buildSignature(image model.Image) *artifact {
+func buildSignature(key string, subject *artifact) *artifact {
 	const manifest = `{"schemaVersion":2,"mediaType":%q,
 		"config":{"mediaType":"application/vnd.dev.cosign.artifact.sig.v1+json","digest":%q,"size":%d},
 		"layers":[{"mediaType":"application/vnd.dev.cosign.simplesigning.v1+json","digest":%q,"size":%d,
 			"annotations":{"dev.cosignproject.cosign/signature":%q}}],
 		"subject":{"mediaType":%q,"digest":%q,"size":%d}}`
-	subject, digest := artifactOf(image.Subject), digestOf(image.Subject)
-	config := fmt.Appendf(nil, `{"author":%q}`, image.Key+digest)
+	digest := blobDigest(subject.body)
+	config := fmt.Appendf(nil, `{"author":%q}`, key+digest)
 	payload := fmt.Appendf(nil, `{"critical":{"image":{"docker-manifest-digest":%q},"type":"cosign container image signature"}}`, digest)
-	signature := base64.StdEncoding.EncodeToString(ed25519.Sign(signingKey(image.Key), payload))
+	signature := base64.StdEncoding.EncodeToString(ed25519.Sign(signingKey(key), payload))
 	body := fmt.Appendf(nil, manifest, manifestType, blobDigest(config), len(config), blobDigest(payload), len(payload), signature,
 		subject.mediaType, digest, len(subject.body))
 	return &artifact{mediaType: manifestType, body: body, blobs: [][]byte{config, payload}}
