@@ -34,6 +34,9 @@ func (k *Keeper) sweepReplaced(ctx context.Context, s *backupState) error {
 	if err != nil {
 		return err
 	}
+	if own := k.cfg.Now(); own.Before(now) { // The archive's clock may be ahead.
+		now = own
+	}
 	stored, err := List(ctx, k.cfg.Archive, "")
 	if err != nil {
 		return err
