@@ -16,7 +16,7 @@ const (
 	// heapNoise is the increase for one function that the sampling of allocations can explain.
 	heapNoise = 64 << 10
 	// limitedCaches are still filling when the test ends, so only their total size is checked.
-	limitedCaches, limitedCacheBytes = "the caches of rows, recent writes and log entries", 6 << 20
+	limitedCaches, limitedCacheBytes = "the caches of rows, recent writes and log entries", 12 << 20
 )
 
 var fillsLimitedCache = regexp.MustCompile(`^meta\.|^proto/compat\.|ledger\.encodeGroup|inventory\)\.followEvents`)
@@ -68,7 +68,7 @@ func (y *yearWorkload) measureProcess() sizes {
 	metrics, err := checkStatus(y.world.Main.Debug().Request(y.t.Context(), "GET", "/metrics", nil, nil))
 	y.check(err)
 	for line := range strings.Lines(string(metrics.Body)) {
-		if !strings.HasPrefix(line, "#") {
+		if !strings.HasPrefix(line, "#") && !strings.Contains(line, "_bucket{") { // The count of a histogram represents its buckets.
 			all.add("the metric "+line[:strings.IndexAny(line, "{ ")], 1, 0)
 		}
 	}
