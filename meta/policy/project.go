@@ -80,7 +80,7 @@ func policyOf(row *metav1.Project) *metav1.Policy {
 		}
 	}
 	if row.GetPublic() {
-		p.Rules = append(p.Rules, &metav1.Rule{Name: prefix + "public", Who: []string{Anonymous}, Role: "viewer", Repositories: whole})
+		p.Rules = append(p.Rules, &metav1.Rule{Name: prefix + "public", Who: []string{Anonymous}, Role: publicRole, Repositories: whole})
 	}
 	for _, protection := range row.GetProtections() {
 		protection = proto.CloneOf(protection)
@@ -268,6 +268,15 @@ func (r *Rules) ProjectRules(subject string) (rules []*metav1.Rule) {
 	return rules
 }
 
+// publicRole is the role of Anonymous in a public project. A project cannot grant it another role.
+const publicRole = "viewer"
+
+// forVerb returns Rights whose Rules may omit rules without the verb, so that a check need not read every public project.
+func (r Rights) forVerb(verb Verb) Rights {
+	r.skipsPublic = !RoleHas(publicRole, verb)
+	return r
+}
+
 // projectRules yields the caller's rules in projects that match repository, or in all projects if it is empty. It returns
 // false if yield did.
 func (r Rights) projectRules(repository string, yield func(*metav1.Rule) bool) bool {
@@ -276,6 +285,9 @@ func (r Rights) projectRules(repository string, yield func(*metav1.Rule) bool) b
 	}
 	only := nameList{{project(repository)}}
 	for _, principal := range slices.Backward(r.principals) { // anonymous is last, because every public project names it
+		if r.skipsPublic && principal == Anonymous {
+			continue
+		}
 		names := only
 		if repository == "" {
 			names = r.rules.projects.naming.get(principal)

@@ -49,3 +49,17 @@ func TestProjectIndexMatchesAMap(t *testing.T) {
 		rules, names = next, slices.Sorted(maps.Keys(stored))
 	}
 }
+
+func TestPublicProjectsAreSkippedForOtherVerbs(t *testing.T) {
+	rules := Compile(&metav1.Policy{}).WithProjects(map[string]*metav1.Project{
+		"open": {Name: "open", Public: true},
+		"team": {Name: "team", Public: true, Members: []*metav1.ProjectMember{{Subject: "user:ann", Role: "developer"}}},
+	})
+	rules.ProjectPolicy("open").GetRules()[0].Role = "admin" // shows whether the rule is read
+	rights := rules.For(Identity{Subject: "user:ann"}, nil)
+	for verb, want := range map[Verb][]string{Pull: {"open/**", "team/**"}, Push: {"team/**"}, Administer: nil} {
+		if got, allowed := rights.Patterns(verb), rights.Allows(verb, ""); !slices.Equal(got, want) || allowed != (want != nil) {
+			t.Errorf("%v: got %v and %v, expected %v", verb, got, allowed, want)
+		}
+	}
+}

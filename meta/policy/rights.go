@@ -22,6 +22,8 @@ type Rights struct {
 	// If foreign is set, grants are used instead of the rules.
 	foreign bool
 	grants  []Access
+	// skipsPublic omits the rules that make projects public. See forVerb.
+	skipsPublic bool
 }
 
 // DeniedError reports that the caller is not authorized, and why.
@@ -135,7 +137,7 @@ func (r Rights) Grant(a Access, tag string) (rule string, ok bool) {
 		return r.rules.For(Identity{Subject: Anonymous}, nil).Grant(a, tag)
 	}
 	anyTag := tag == "" || (a.Verb != Push && a.Verb != Delete)
-	for rule := range r.Rules(a.Repository) {
+	for rule := range r.forVerb(a.Verb).Rules(a.Repository) {
 		if RoleHas(rule.GetRole(), a.Verb) && (anyTag || len(rule.GetTags()) == 0 || MatchesTag(rule.GetTags(), tag)) {
 			return rule.GetName(), true
 		}
@@ -215,7 +217,7 @@ func (r Rights) Patterns(verb Verb) (patterns []string) {
 	if r.subject == "" {
 		return []string{Everything}
 	}
-	for rule := range r.Rules("") {
+	for rule := range r.forVerb(verb).Rules("") {
 		if RoleHas(rule.GetRole(), verb) {
 			patterns = append(patterns, rule.GetRepositories()...)
 		}
