@@ -21,7 +21,7 @@ const (
 	// maxArchiveFiles limits the number of files that Unpack accepts.
 	maxArchiveFiles = 1 << 20
 	// syncBytes limits the unsynced data of Unpack. Syncing a whole table at once stalls other writers on the same disk.
-	syncBytes = 4 << 20
+	syncBytes = 1 << 20
 )
 
 // archiveFile is a file in an archive.

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+	"golang.org/x/time/rate"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -26,6 +27,15 @@ import (
 //
 // There is no overall deadline. Either end aborts the transfer after SnapshotTimeout without progress. The data is
 // opaque; Config.Install and Config.Snapshot define its format.
+
+const (
+	// snapshotFrameSize keeps the time for hashing and encrypting a frame far below that of a request.
+	snapshotFrameSize = 128 << 10
+	// snapshotRate limits a transfer, in bytes per second, so that requests get the CPU and the disk. The limit ends after
+	// maxSnapshotThrottle, because the cluster may lack redundancy until the snapshot is installed.
+	snapshotRate        = 140_000_000
+	maxSnapshotThrottle = 10 * time.Second
+)
 
 // errStalled is the cause of an aborted transfer that made no progress.
 var errStalled = errors.New("the snapshot made no progress")
@@ -155,9 +165,13 @@ func sendSnapshot(req *raft.InstallSnapshotRequest, data io.Reader, send func(*r
 	if err := send(&raftv1.SnapshotFrame{Head: installToWire(req)}); err != nil {
 		return err
 	}
-	sum, buf, sent := sha256.New(), make([]byte, frameSize), int64(0)
+	sum, buf, sent := sha256.New(), make([]byte, snapshotFrameSize), int64(0)
+	limiter, began := rate.NewLimiter(snapshotRate, 3*snapshotFrameSize), time.Now()
 	for {
 		n, err := io.ReadFull(data, buf)
+		if time.Since(began) < maxSnapshotThrottle {
+			time.Sleep(limiter.ReserveN(time.Now(), n).Delay()) // at most a millisecond
+		}
 		if n > 0 {
 			sum.Write(buf[:n])
 			sent += int64(n)

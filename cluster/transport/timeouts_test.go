@@ -33,7 +33,7 @@ func simulatedPair(t *testing.T, sender, receiver func(*Config)) *Instance {
 func oneSecondForSnapshots(c *Config) { c.SnapshotTimeout = time.Second }
 
 func installFrames(from *Instance, frames int, data io.Reader) error {
-	return from.InstallSnapshot("node-b", "node-b", snapshotRequest(frames*frameSize), new(raft.InstallSnapshotResponse), data)
+	return from.InstallSnapshot("node-b", "node-b", snapshotRequest(frames*snapshotFrameSize), new(raft.InstallSnapshotResponse), data)
 }
 
 // trickle is a reader that returns data slowly, n times.
@@ -59,15 +59,15 @@ func TestSnapshotTimesOutOnlyWithoutProgress(t *testing.T) {
 			oneSecondForSnapshots(c)
 			installer(&got)(c)
 		})
-		data := noise(frameSize)
+		data := noise(snapshotFrameSize)
 		slow := &trickle{data: data, n: 12, every: 900 * time.Millisecond}
-		must(t, installFrames(from, 12, io.LimitReader(slow, 12*frameSize)))
-		if len(got) != 12*frameSize {
+		must(t, installFrames(from, 12, io.LimitReader(slow, 12*snapshotFrameSize)))
+		if len(got) != 12*snapshotFrameSize {
 			t.Errorf("%d bytes arrived", len(got))
 		}
 
 		stalled := &trickle{data: data, n: 2, every: 1100 * time.Millisecond}
-		if err := installFrames(from, 2, io.LimitReader(stalled, 2*frameSize)); err == nil {
+		if err := installFrames(from, 2, io.LimitReader(stalled, 2*snapshotFrameSize)); err == nil {
 			t.Error("a snapshot that stalled for longer than the timeout was installed")
 		}
 	})
@@ -84,8 +84,9 @@ func TestSnapshotToStalledReceiverTimesOut(t *testing.T) {
 			}
 		})
 		began := time.Now()
-		err := installFrames(from, 64, bytes.NewReader(make([]byte, 64*frameSize)))
-		if took := time.Since(began); !errors.Is(err, errStalled) || took != time.Second {
+		const fillWindow = 2 * requestWindow * time.Second / snapshotRate // the sender makes progress until then
+		err := installFrames(from, 512, bytes.NewReader(make([]byte, 512*snapshotFrameSize)))
+		if took := time.Since(began); !errors.Is(err, errStalled) || took < time.Second || took > time.Second+fillWindow {
 			t.Errorf("got %v after %v, want a stall after 1s", err, took)
 		}
 		synctest.Wait()

@@ -109,7 +109,7 @@ func (j *job) view(ctx context.Context, fn func(*meta.View) error) error {
 func (j *job) round(ctx context.Context) (err error) {
 	defer func() { j.w = nil }()
 	j.failures = map[string]int{}
-	j.rhythm = pace.Rhythm{Stint: 5 * time.Millisecond, Times: 4, Most: 100 * time.Millisecond, Begun: time.Now()}
+	j.rhythm = pace.Rhythm{Stint: time.Millisecond / 2, Times: 4, Most: 100 * time.Millisecond, Begun: time.Now()}
 	for err == nil {
 		if err := j.followChanges(ctx); err != nil {
 			return err
