@@ -68,6 +68,7 @@ func (t *txn) expireRows(c *metav1.Tidy) error {
 	for _, key := range c.GetExpired() {
 		switch {
 		case bytes.HasPrefix(key, []byte{rangeHistory}) && t.isExpiredEntry(t.formerValue(key), cutoff):
+			t.recordExpiredEntry(t.formerValue(key).GetEnded())
 			t.deleteEntry(key)
 		case t.staleAdvisory(key) != nil:
 			t.buf.del(key)

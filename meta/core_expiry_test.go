@@ -51,13 +51,13 @@ func TestHistoryExpiresOnlyAfterItsImage(t *testing.T) {
 	planned := s.planExpiry(2)
 	s.accept("put repo=a/old digest=@build7")
 	s.accepted(planned...)
-	s.wantHistory("dev-1", "@build8", "@build7")
+	s.wantHistory("dev-1", "@build299", "@build8", "@build7")
 	if entries, index := rowsOf(s.view(), rangeHistory), rowsOf(s.view(), rangeFormerTag); len(entries) != len(index) {
 		t.Errorf("%d entries have %d index rows", len(entries), len(index))
 	}
 	s.wantFormerTagsApply("a/old")
 	s.accepted(s.planExpiry(1)...)
-	s.wantHistory("dev-1", "@build8", "@build7") // The image is in the trash.
+	s.wantHistory("dev-1", "@build299", "@build8", "@build7") // The image is in the trash.
 }
 
 func TestTheLastDeletionOfATagExpiresLast(t *testing.T) {

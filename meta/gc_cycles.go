@@ -99,6 +99,11 @@ func (t cycles) requestCycle(c *metav1.RequestCycle) (*metav1.Result, error) {
 	if n := len(row.Forgotten); n > maxForgottenEpochs {
 		return nil, tooLarge(metav1.Noun_NOUN_CYCLE, "deleted epochs: got %d in total, at most %d are recorded", n, maxForgottenEpochs)
 	}
+	if t.tx.system.GetVersion() >= version12 {
+		row.Expiring = append(row.Expiring, c.GetForgetEpochs()...)
+		slices.Sort(row.Expiring)
+		row.Expiring = slices.Compact(row.Expiring)
+	}
 	t.putCollection(row)
 	t.tx.event(event)
 	return nil, nil

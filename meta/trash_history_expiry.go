@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"slices"
 
+	"google.golang.org/protobuf/proto"
+
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
@@ -29,12 +31,29 @@ func (r *rows) isExpiredEntry(v Value, cutoff int64) bool {
 	return isComplete && !r.hasPrefix(inRepository(nil, rangeReferrer, v.Repository, d)) && !slices.ContainsFunc(tagsOfSubject(d), hasTag)
 }
 
-// historyScan finds the expired history entries. It keeps the last deletion of a tag while older entries exist, because standbys,
-// caches and restores would otherwise take an older entry for the tag's last value.
+// recordExpiredEntry records that the history before the end of an entry is incomplete.
+func (t *change) recordExpiredEntry(ended *metav1.Stamp) {
+	last := t.system.GetHistoryExpired()
+	next := &metav1.Stamp{Index: max(last.GetIndex(), ended.GetIndex()), WallTime: max(last.GetWallTime(), ended.GetWallTime())}
+	if !proto.Equal(last, next) {
+		row := proto.CloneOf(t.system)
+		row.HistoryExpired = next
+		t.putSystem(row)
+	}
+}
+
+// HasGapsAt reports whether the value that some tag had at a point may have expired. It returns false for the zero Point.
+func (h History) HasGapsAt(at Point) bool {
+	return at != Point{} && at.Before(h.v.system.GetHistoryExpired())
+}
+
+// historyScan finds the expired history entries. It keeps the newest entry and the last deletion of a tag while older entries exist,
+// because standbys, caches and restores would otherwise take an older entry for the tag's last value.
 type historyScan struct {
 	rangePager
-	// deletedTag is the key prefix of the tag whose deletion was visited last.
-	deletedTag []byte
+	// tag is the key prefix of the tag that was visited last, and sawDeletion is true after its last deletion.
+	tag         []byte
+	sawDeletion bool
 }
 
 func (s *historyScan) next(v *View, c *metav1.Tidy) {
@@ -46,8 +65,9 @@ func (s *historyScan) next(v *View, c *metav1.Tidy) {
 			return true
 		}
 		expired, tag := v.isExpiredEntry(entry, cutoff), addName(entry.key(rangeHistory, ""), entry.Tag)
-		if !endedByMove(entry.FormerValue) && !bytes.Equal(tag, s.deletedTag) {
-			s.deletedTag = tag
+		isNewest, isDeletion := !bytes.Equal(tag, s.tag), !endedByMove(entry.FormerValue)
+		if isNewest || (isDeletion && !s.sawDeletion) {
+			s.tag, s.sawDeletion = tag, isDeletion
 			expired = expired && v.first(keyAfter(k), prefixEnd(tag)) == nil
 		}
 		if expired {

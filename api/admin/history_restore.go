@@ -19,6 +19,8 @@ import (
 // maxConcurrentRestores is the number of tags that are restored concurrently, so that their commands share log entries.
 const maxConcurrentRestores = 8
 
+const historyGaps = "the history of images that were deleted long ago has expired"
+
 // restoreCall is the state of one Restore call.
 type restoreCall struct {
 	historyService
@@ -29,6 +31,8 @@ type restoreCall struct {
 	index, seen uint64
 	send        func(*adminv1.RestoreResponse) error
 	found       bool
+	// hasGaps is true if the history at the requested point may be incomplete.
+	hasGaps bool
 }
 
 func (h historyService) Restore(ctx context.Context, req *adminv1.RestoreRequest, to *connect.ServerStream[adminv1.RestoreResponse]) error {
@@ -45,10 +49,15 @@ func (h historyService) Restore(ctx context.Context, req *adminv1.RestoreRequest
 			return err
 		}
 	}
-	if err := r.restoreAll(ctx); err != nil || r.found {
+	switch err := r.restoreAll(ctx); {
+	case err != nil:
 		return err
+	case !r.found:
+		return r.reportNothingFound(ctx)
+	case r.hasGaps && r.GetTag() == "":
+		return r.send(&adminv1.RestoreResponse{Index: r.index, Warning: historyGaps + ", so other tags may also differ from that time"})
 	}
-	return r.reportNothingFound(ctx)
+	return nil
 }
 
 // restoreAll restores from each repository that the request selects. A tag or a digest is restored from one repository
@@ -81,6 +90,8 @@ func (r *restoreCall) restoreAll(ctx context.Context) error {
 func (r *restoreCall) reportNothingFound(ctx context.Context) error {
 	reason := "nothing that existed at that time was deleted or moved since"
 	switch {
+	case r.hasGaps:
+		reason = "no restorable value was found; " + historyGaps
 	case r.GetRun() > 0:
 		reason = fmt.Sprintf("run %d deleted nothing that you may restore", r.GetRun())
 	case r.wantsDeletedRepositories():
@@ -89,7 +100,7 @@ func (r *restoreCall) reportNothingFound(ctx context.Context) error {
 		reason = "the tag's history has no such value"
 	}
 	rejection := meta.Refuse(metav1.Kind_KIND_UNKNOWN, metav1.Noun_NOUN_TAG, "%s: %s", r.GetRepositories(), reason)
-	if r.GetRun() > 0 || r.hasTagOrDigest() {
+	if r.GetRun() > 0 || r.hasTagOrDigest() || r.hasGaps {
 		return rejection
 	}
 	var unchanged bool
@@ -129,7 +140,7 @@ func (r *restoreCall) validate(ctx context.Context) error {
 			"expected at most one of an index, a time and a run, and a tag or a digest only with one repository")
 	}
 	return viewAsCaller(ctx, r.ledger, in.name(), func(v callerView) error {
-		r.index = v.Index()
+		r.index, r.hasGaps = v.Index(), v.History().HasGapsAt(r.at)
 		if r.GetMove() {
 			r.seen = cmp.Or(r.GetSeen(), r.index)
 		}

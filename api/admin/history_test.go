@@ -227,3 +227,38 @@ func TestFreezeDoesNotBlockTrashOfOtherRepositories(t *testing.T) {
 	f.want("lead", "EmptyTrash", "{'project':'pay'}", "failed_precondition", "pay/api is frozen")
 	f.want("lead", "ListTrash", "", "pay/api", "!pay/app")
 }
+
+func (f trashFixture) expireHistory() {
+	f.advanceDays(200)
+	for range 5 {
+		f.advanceDays(0)
+	}
+	var step *metav1.Tidy
+	f.must(f.ledger.View(f.t.Context(), meta.Read{}, func(v *meta.View) (err error) {
+		step, err = new(meta.ExpiryScan).Next(v)
+		return err
+	}))
+	f.mustPropose(&metav1.Command{Kind: &metav1.Command_Tidy{Tidy: step}})
+}
+
+func TestRestoreSaysThatHistoryHasExpired(t *testing.T) {
+	f := newTrashFixture(t)
+	first := f.push("b", "a")
+	back := fmt.Sprintf("%s,'toIndex':%d,'move':true}", wholeApp, f.advanceDays(0))
+	f.put(t, app, "second", nil, "", "a")
+	f.remove(first, "")
+	f.expireHistory()
+	f.want("lead", "Restore", back, "not_found", "has expired")
+	f.put(t, app, "third", nil, "", "b")
+	f.want("lead", "Restore", back, "replaces", "other tags may also differ")
+}
+
+func TestUndoDoesNotSkipAnExpiredValue(t *testing.T) {
+	f := newTrashFixture(t)
+	first := f.push("a")
+	second := f.put(t, app, "second", nil, "", "a")
+	f.put(t, app, "third", nil, "", "a")
+	f.remove(second, "")
+	f.expireHistory()
+	f.want("lead", "Restore", tagA+",'move':true}", "refusal", "!"+first.String())
+}

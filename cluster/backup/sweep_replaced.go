@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/pontoon-registry/pontoon/blobs/crypt"
 	"github.com/pontoon-registry/pontoon/cluster/internal/objectname"
 	"github.com/pontoon-registry/pontoon/cluster/journal"
 	"github.com/pontoon-registry/pontoon/meta"
@@ -22,7 +23,7 @@ func (k *Keeper) sweepReplaced(ctx context.Context, s *backupState) error {
 	var auditKeep int64
 	err := k.view(ctx, func(v *meta.View) (err error) {
 		collection, _ := v.Collection() // The next call returns the error.
-		epochs = collection.GetForgotten()
+		epochs = collection.GetExpiring()
 		_, auditKeep, err = v.Followers().AuditRetention()
 		return err
 	})
@@ -47,8 +48,12 @@ func (k *Keeper) sweepReplaced(ctx context.Context, s *backupState) error {
 			continue
 		}
 		opened, openErr := OpenStored(ctx, k.cfg.Archive, snapshot.Place)
-		if openErr != nil {
+		if errors.Is(openErr, crypt.ErrNoKey) {
 			continue // Other clusters may share the archive, and use other keys.
+		}
+		if openErr != nil {
+			k.cfg.Logger.Warn("failed to check whether another cluster's backup has expired", "backup", snapshot.Folder, "error", openErr)
+			continue
 		}
 		visited[snapshot.ClusterID] = true
 		if slices.Contains(epochs, opened.Manifest().Epoch) {

@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"cmp"
 	"testing"
 	"time"
 
@@ -11,11 +12,11 @@ import (
 )
 
 // successor returns another cluster with the same archive.
-func (w *fixture) successor() *fixture {
+func (w *fixture) successor(version uint32) *fixture {
 	next := newFixture(w.t, w.cfg)
 	next.state, next.log, next.store, next.cfg.Archive = openState(w.t), nil, w.store, w.store
 	next.must(&metav1.Command{Kind: &metav1.Command_InitCluster{InitCluster: &metav1.InitCluster{
-		ClusterId: "c1", Epoch: "e1", Incarnation: 2, Version: w.version}}})
+		ClusterId: "c1", Epoch: "e1", Incarnation: 2, Version: version}}})
 	next.must(&metav1.Command{Kind: &metav1.Command_OpenTerm{OpenTerm: &metav1.OpenTerm{Term: 1, Settings: meta.DefaultSettings()}}})
 	return next
 }
@@ -34,6 +35,7 @@ func TestObjectsOfAReplacedClusterExpire(t *testing.T) {
 		epoch          string
 		idle, keepFor  time.Duration
 		owns           error
+		version        uint32
 		backups, audit bool
 	}{
 		"expired":                    {epoch: "e0", idle: 181 * day},
@@ -41,6 +43,7 @@ func TestObjectsOfAReplacedClusterExpire(t *testing.T) {
 		"possibly running":           {epoch: "e0", idle: 6 * day, backups: true, audit: true},
 		"within backup.keepfor":      {epoch: "e0", idle: 181 * day, keepFor: 200 * day, backups: true, audit: true},
 		"another epoch was deleted":  {epoch: "e9", idle: 181 * day, backups: true, audit: true},
+		"deleted before version 12":  {epoch: "e0", idle: 181 * day, version: 11, backups: true, audit: true},
 		"another owner":              {epoch: "e0", idle: 181 * day, owns: errKilled, backups: true, audit: true},
 	} {
 		withFixture(t, Config{Schedule: "@daily", Keep: 1, KeepFor: c.keepFor}, func(old *fixture) {
@@ -53,7 +56,7 @@ func TestObjectsOfAReplacedClusterExpire(t *testing.T) {
 			want := map[string]bool{Prefix + "c1/": true, Prefix + "c0/": c.backups}
 			want[putSegment(time.Now().Add(-179*day))], want[putSegment(time.Now())] = c.audit, c.backups
 			time.Sleep(c.idle)
-			w := old.successor()
+			w := old.successor(cmp.Or(c.version, meta.NewestVersion))
 			w.backUpOnce()
 			w.owns = c.owns
 			w.must(&metav1.Command{Kind: &metav1.Command_RequestCycle{RequestCycle: &metav1.RequestCycle{ForgetEpochs: []string{c.epoch}}}})

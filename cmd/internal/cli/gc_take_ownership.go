@@ -117,7 +117,8 @@ func ownershipPreview(preview *adminv1.Adoption, req *adminv1.AdoptStoreRequest)
 			printLine("Missing layers will be copied from the replica. Layers that the replica lacks will be marked as lost.")
 		}
 		for _, e := range req.GetForgetEpochs() {
-			printLine("The next cycle will PERMANENTLY DELETE all objects of epoch %s that this cluster does not use.", e)
+			printLine("The next cycle will PERMANENTLY DELETE all objects of epoch %s that this cluster does not use. "+
+				"The audit records and backups of that epoch, even those on hold, will expire with the audit retention.", e)
 		}
 	})
 }

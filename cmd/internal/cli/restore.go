@@ -133,6 +133,9 @@ func restoredText(action string, res *adminv1.RestoreResponse) func(io.Writer) {
 		}
 		restored, unchanged, rejected := countRestored(res)
 		verb.Say(w, "%s %d; %d in place already, %d denied", action, restored, unchanged, rejected)
+		if res.GetWarning() != "" {
+			verb.Warn(w, []string{res.GetWarning()})
+		}
 	}
 }
 

@@ -143,7 +143,9 @@ func (a *Admin) PrepareRegion(ctx context.Context, region string) (*metav1.Comma
 		return nil, meta.Refuse(metav1.Kind_KIND_CONFLICT, metav1.Noun_NOUN_STORE, "this node has no regions setting")
 	}
 	command, err := a.Member.Regions.Prepare(ctx, region)
-	if err == nil && a.Member.formerReplica != nil { // Pushes have one copy until the regions are added, so do not wait for the leader.
+	// Pushes have one copy until the regions are added, so this does not wait for the leader's job. A node without the region
+	// may still use the replica.
+	if err == nil && a.Member.formerReplica != nil && len(a.LackingRegions(ctx, []string{region})) == 0 {
 		err = a.Member.formerReplica.DiscardNow(ctx)
 	}
 	if _, classified := errors.AsType[*meta.Error](err); err == nil || classified {

@@ -589,7 +589,9 @@ type RestoreResponse struct {
 	Index    uint64      `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
 	Restored []*Restored `protobuf:"bytes,2,rep,name=restored,proto3" json:"restored,omitempty"`
 	// Explains why there is nothing to restore, if the repositories are already in the requested state.
-	Note          string `protobuf:"bytes,3,opt,name=note,proto3" json:"note,omitempty"`
+	Note string `protobuf:"bytes,3,opt,name=note,proto3" json:"note,omitempty"`
+	// Set if the history of the requested time has partly expired, so that some tags may be neither restored nor listed.
+	Warning       string `protobuf:"bytes,4,opt,name=warning,proto3" json:"warning,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -641,6 +643,13 @@ func (x *RestoreResponse) GetRestored() []*Restored {
 func (x *RestoreResponse) GetNote() string {
 	if x != nil {
 		return x.Note
+	}
+	return ""
+}
+
+func (x *RestoreResponse) GetWarning() string {
+	if x != nil {
+		return x.Warning
 	}
 	return ""
 }
@@ -1032,11 +1041,12 @@ const file_pontoon_admin_v1_history_proto_rawDesc = "" +
 	"\x03run\x18\x06 \x01(\x04R\x03run\x12\x12\n" +
 	"\x04move\x18\a \x01(\bR\x04move\x12\x12\n" +
 	"\x04seen\x18\b \x01(\x04R\x04seen\x12\x18\n" +
-	"\apreview\x18\t \x01(\bR\apreview\"s\n" +
+	"\apreview\x18\t \x01(\bR\apreview\"\x8d\x01\n" +
 	"\x0fRestoreResponse\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x126\n" +
 	"\brestored\x18\x02 \x03(\v2\x1a.pontoon.admin.v1.RestoredR\brestored\x12\x12\n" +
-	"\x04note\x18\x03 \x01(\tR\x04note\"\xd0\x01\n" +
+	"\x04note\x18\x03 \x01(\tR\x04note\x12\x18\n" +
+	"\awarning\x18\x04 \x01(\tR\awarning\"\xd0\x01\n" +
 	"\bRestored\x12-\n" +
 	"\x05value\x18\x01 \x01(\v2\x17.pontoon.admin.v1.ValueR\x05value\x12\x18\n" +
 	"\arefusal\x18\x02 \x01(\tR\arefusal\x12\x1c\n" +

@@ -948,8 +948,10 @@ type System struct {
 	// While an upgraded cluster's tag history is being indexed by digest, the key of the first entry that may not be indexed. Since
 	// version 12.
 	UnindexedHistory []byte `protobuf:"bytes,17,opt,name=unindexed_history,json=unindexedHistory,proto3" json:"unindexed_history,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// The latest index and wall time at which an expired history entry had ended. Since version 12.
+	HistoryExpired *Stamp `protobuf:"bytes,18,opt,name=history_expired,json=historyExpired,proto3" json:"history_expired,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *System) Reset() {
@@ -1104,6 +1106,13 @@ func (x *System) GetRecovered() *Recovered {
 func (x *System) GetUnindexedHistory() []byte {
 	if x != nil {
 		return x.UnindexedHistory
+	}
+	return nil
+}
+
+func (x *System) GetHistoryExpired() *Stamp {
+	if x != nil {
+		return x.HistoryExpired
 	}
 	return nil
 }
@@ -4722,8 +4731,10 @@ type Collection struct {
 	LastEnded uint64 `protobuf:"varint,6,opt,name=last_ended,json=lastEnded,proto3" json:"last_ended,omitempty"`
 	// When an operator last released the leftovers for deletion. Since version 12.
 	LeftoversReleased *Stamp `protobuf:"bytes,7,opt,name=leftovers_released,json=leftoversReleased,proto3" json:"leftovers_released,omitempty"`
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	// The epochs in forgotten that were released at version 12 or later. The backups and audit records of their clusters expire too.
+	Expiring      []string `protobuf:"bytes,8,rep,name=expiring,proto3" json:"expiring,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Collection) Reset() {
@@ -4801,6 +4812,13 @@ func (x *Collection) GetLastEnded() uint64 {
 func (x *Collection) GetLeftoversReleased() *Stamp {
 	if x != nil {
 		return x.LeftoversReleased
+	}
+	return nil
+}
+
+func (x *Collection) GetExpiring() []string {
+	if x != nil {
+		return x.Expiring
 	}
 	return nil
 }
@@ -5505,7 +5523,7 @@ const file_pontoon_meta_v1_state_proto_rawDesc = "" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12!\n" +
 	"\fcluster_time\x18\x02 \x01(\x03R\vclusterTime\x12\x1b\n" +
 	"\twall_time\x18\x03 \x01(\x03R\bwallTime\x12\x14\n" +
-	"\x05actor\x18\x04 \x01(\tR\x05actor\"\xf0\x04\n" +
+	"\x05actor\x18\x04 \x01(\tR\x05actor\"\xb1\x05\n" +
 	"\x06System\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x14\n" +
@@ -5526,7 +5544,8 @@ const file_pontoon_meta_v1_state_proto_rawDesc = "" +
 	"\tunordered\x18\x0f \x01(\fR\tunordered\x12.\n" +
 	"\x12member_incarnation\x18\xe0\x03 \x01(\x04R\x11memberIncarnation\x128\n" +
 	"\trecovered\x18\x10 \x01(\v2\x1a.pontoon.meta.v1.RecoveredR\trecovered\x12+\n" +
-	"\x11unindexed_history\x18\x11 \x01(\fR\x10unindexedHistory\"9\n" +
+	"\x11unindexed_history\x18\x11 \x01(\fR\x10unindexedHistory\x12?\n" +
+	"\x0fhistory_expired\x18\x12 \x01(\v2\x16.pontoon.meta.v1.StampR\x0ehistoryExpired\"9\n" +
 	"\tRecovered\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12\x16\n" +
 	"\x06paused\x18\x02 \x01(\bR\x06paused\"\xf7\x01\n" +
@@ -5840,7 +5859,7 @@ const file_pontoon_meta_v1_state_proto_rawDesc = "" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12\x18\n" +
 	"\acommand\x18\x02 \x01(\tR\acommand\x12\x18\n" +
 	"\amessage\x18\x03 \x01(\tR\amessage\x12)\n" +
-	"\x04kind\x18\x04 \x01(\x0e2\x15.pontoon.meta.v1.KindR\x04kind\"\xc7\x02\n" +
+	"\x04kind\x18\x04 \x01(\x0e2\x15.pontoon.meta.v1.KindR\x04kind\"\xe3\x02\n" +
 	"\n" +
 	"Collection\x12;\n" +
 	"\trequested\x18\x01 \x01(\v2\x1d.pontoon.meta.v1.CycleRequestR\trequested\x120\n" +
@@ -5850,7 +5869,8 @@ const file_pontoon_meta_v1_state_proto_rawDesc = "" +
 	"\alinking\x18\x05 \x01(\v2\x18.pontoon.meta.v1.LinkingR\alinking\x12\x1d\n" +
 	"\n" +
 	"last_ended\x18\x06 \x01(\x04R\tlastEnded\x12E\n" +
-	"\x12leftovers_released\x18\a \x01(\v2\x16.pontoon.meta.v1.StampR\x11leftoversReleased\"\x7f\n" +
+	"\x12leftovers_released\x18\a \x01(\v2\x16.pontoon.meta.v1.StampR\x11leftoversReleased\x12\x1a\n" +
+	"\bexpiring\x18\b \x03(\tR\bexpiring\"\x7f\n" +
 	"\aLinking\x12\x14\n" +
 	"\x05after\x18\x01 \x01(\fR\x05after\x12\x18\n" +
 	"\avisited\x18\x02 \x01(\x03R\avisited\x12\x16\n" +
@@ -6161,65 +6181,66 @@ var file_pontoon_meta_v1_state_proto_depIdxs = []int32{
 	13, // 0: pontoon.meta.v1.System.settings:type_name -> pontoon.meta.v1.Settings
 	12, // 1: pontoon.meta.v1.System.restored:type_name -> pontoon.meta.v1.Restored
 	11, // 2: pontoon.meta.v1.System.recovered:type_name -> pontoon.meta.v1.Recovered
-	15, // 3: pontoon.meta.v1.Settings.trash:type_name -> pontoon.meta.v1.Trash
-	14, // 4: pontoon.meta.v1.Settings.security:type_name -> pontoon.meta.v1.NamedSetting
-	16, // 5: pontoon.meta.v1.Trash.windows:type_name -> pontoon.meta.v1.Window
-	19, // 6: pontoon.meta.v1.Timelines.timelines:type_name -> pontoon.meta.v1.Timeline
-	9,  // 7: pontoon.meta.v1.Repository.created:type_name -> pontoon.meta.v1.Stamp
-	0,  // 8: pontoon.meta.v1.Repository.kind:type_name -> pontoon.meta.v1.RepositoryKind
-	9,  // 9: pontoon.meta.v1.Usage.created:type_name -> pontoon.meta.v1.Stamp
-	9,  // 10: pontoon.meta.v1.Manifest.pushed:type_name -> pontoon.meta.v1.Stamp
-	22, // 11: pontoon.meta.v1.Manifest.annotations:type_name -> pontoon.meta.v1.Annotation
-	25, // 12: pontoon.meta.v1.Manifest.copy:type_name -> pontoon.meta.v1.ManifestCopy
-	1,  // 13: pontoon.meta.v1.Manifest.nature:type_name -> pontoon.meta.v1.ManifestNature
-	9,  // 14: pontoon.meta.v1.Tag.pushed:type_name -> pontoon.meta.v1.Stamp
-	9,  // 15: pontoon.meta.v1.Tag.since:type_name -> pontoon.meta.v1.Stamp
-	28, // 16: pontoon.meta.v1.Tag.provenance:type_name -> pontoon.meta.v1.Provenance
-	27, // 17: pontoon.meta.v1.Tag.push_time:type_name -> pontoon.meta.v1.PushTime
-	2,  // 18: pontoon.meta.v1.PushTime.basis:type_name -> pontoon.meta.v1.PushBasis
-	32, // 19: pontoon.meta.v1.Object.uploading:type_name -> pontoon.meta.v1.Uploading
-	33, // 20: pontoon.meta.v1.Object.live:type_name -> pontoon.meta.v1.Live
-	34, // 21: pontoon.meta.v1.Object.condemned:type_name -> pontoon.meta.v1.Condemned
-	22, // 22: pontoon.meta.v1.Referrer.annotations:type_name -> pontoon.meta.v1.Annotation
-	9,  // 23: pontoon.meta.v1.Upload.opened:type_name -> pontoon.meta.v1.Stamp
-	36, // 24: pontoon.meta.v1.Upload.parts:type_name -> pontoon.meta.v1.Part
-	37, // 25: pontoon.meta.v1.Upload.pieces:type_name -> pontoon.meta.v1.Piece
-	3,  // 26: pontoon.meta.v1.Upload.outcome:type_name -> pontoon.meta.v1.UploadOutcome
-	38, // 27: pontoon.meta.v1.Upload.second:type_name -> pontoon.meta.v1.Upload
-	36, // 28: pontoon.meta.v1.PartPage.parts:type_name -> pontoon.meta.v1.Part
-	9,  // 29: pontoon.meta.v1.Lock.acquired:type_name -> pontoon.meta.v1.Stamp
-	42, // 30: pontoon.meta.v1.FencingTokens.series:type_name -> pontoon.meta.v1.TokenSeries
-	4,  // 31: pontoon.meta.v1.Event.action:type_name -> pontoon.meta.v1.Action
-	28, // 32: pontoon.meta.v1.Event.provenance:type_name -> pontoon.meta.v1.Provenance
-	44, // 33: pontoon.meta.v1.Event.findings:type_name -> pontoon.meta.v1.NewFindings
-	63, // 34: pontoon.meta.v1.Event.anomaly:type_name -> pontoon.meta.v1.AnomalyAlert
-	45, // 35: pontoon.meta.v1.NewFindings.worst:type_name -> pontoon.meta.v1.NewFinding
-	9,  // 36: pontoon.meta.v1.AuditRetention.set:type_name -> pontoon.meta.v1.Stamp
-	64, // 37: pontoon.meta.v1.Defect.kind:type_name -> pontoon.meta.v1.Kind
-	57, // 38: pontoon.meta.v1.Collection.requested:type_name -> pontoon.meta.v1.CycleRequest
-	58, // 39: pontoon.meta.v1.Collection.running:type_name -> pontoon.meta.v1.Cycle
-	56, // 40: pontoon.meta.v1.Collection.linking:type_name -> pontoon.meta.v1.Linking
-	9,  // 41: pontoon.meta.v1.Collection.leftovers_released:type_name -> pontoon.meta.v1.Stamp
-	9,  // 42: pontoon.meta.v1.Linking.ended:type_name -> pontoon.meta.v1.Stamp
-	9,  // 43: pontoon.meta.v1.CycleRequest.first:type_name -> pontoon.meta.v1.Stamp
-	9,  // 44: pontoon.meta.v1.CycleRequest.last:type_name -> pontoon.meta.v1.Stamp
-	9,  // 45: pontoon.meta.v1.Cycle.begun:type_name -> pontoon.meta.v1.Stamp
-	5,  // 46: pontoon.meta.v1.Cycle.trigger:type_name -> pontoon.meta.v1.CycleTrigger
-	6,  // 47: pontoon.meta.v1.Cycle.phase:type_name -> pontoon.meta.v1.CyclePhase
-	59, // 48: pontoon.meta.v1.Cycle.count:type_name -> pontoon.meta.v1.CycleCount
-	60, // 49: pontoon.meta.v1.Cycle.kept:type_name -> pontoon.meta.v1.CycleKept
-	7,  // 50: pontoon.meta.v1.Cycle.outcome:type_name -> pontoon.meta.v1.CycleOutcome
-	9,  // 51: pontoon.meta.v1.Cycle.ended:type_name -> pontoon.meta.v1.Stamp
-	57, // 52: pontoon.meta.v1.Cycle.request:type_name -> pontoon.meta.v1.CycleRequest
-	8,  // 53: pontoon.meta.v1.Backup.state:type_name -> pontoon.meta.v1.BackupState
-	9,  // 54: pontoon.meta.v1.Backup.opened:type_name -> pontoon.meta.v1.Stamp
-	9,  // 55: pontoon.meta.v1.Backup.completed:type_name -> pontoon.meta.v1.Stamp
-	9,  // 56: pontoon.meta.v1.Backup.retired:type_name -> pontoon.meta.v1.Stamp
-	57, // [57:57] is the sub-list for method output_type
-	57, // [57:57] is the sub-list for method input_type
-	57, // [57:57] is the sub-list for extension type_name
-	57, // [57:57] is the sub-list for extension extendee
-	0,  // [0:57] is the sub-list for field type_name
+	9,  // 3: pontoon.meta.v1.System.history_expired:type_name -> pontoon.meta.v1.Stamp
+	15, // 4: pontoon.meta.v1.Settings.trash:type_name -> pontoon.meta.v1.Trash
+	14, // 5: pontoon.meta.v1.Settings.security:type_name -> pontoon.meta.v1.NamedSetting
+	16, // 6: pontoon.meta.v1.Trash.windows:type_name -> pontoon.meta.v1.Window
+	19, // 7: pontoon.meta.v1.Timelines.timelines:type_name -> pontoon.meta.v1.Timeline
+	9,  // 8: pontoon.meta.v1.Repository.created:type_name -> pontoon.meta.v1.Stamp
+	0,  // 9: pontoon.meta.v1.Repository.kind:type_name -> pontoon.meta.v1.RepositoryKind
+	9,  // 10: pontoon.meta.v1.Usage.created:type_name -> pontoon.meta.v1.Stamp
+	9,  // 11: pontoon.meta.v1.Manifest.pushed:type_name -> pontoon.meta.v1.Stamp
+	22, // 12: pontoon.meta.v1.Manifest.annotations:type_name -> pontoon.meta.v1.Annotation
+	25, // 13: pontoon.meta.v1.Manifest.copy:type_name -> pontoon.meta.v1.ManifestCopy
+	1,  // 14: pontoon.meta.v1.Manifest.nature:type_name -> pontoon.meta.v1.ManifestNature
+	9,  // 15: pontoon.meta.v1.Tag.pushed:type_name -> pontoon.meta.v1.Stamp
+	9,  // 16: pontoon.meta.v1.Tag.since:type_name -> pontoon.meta.v1.Stamp
+	28, // 17: pontoon.meta.v1.Tag.provenance:type_name -> pontoon.meta.v1.Provenance
+	27, // 18: pontoon.meta.v1.Tag.push_time:type_name -> pontoon.meta.v1.PushTime
+	2,  // 19: pontoon.meta.v1.PushTime.basis:type_name -> pontoon.meta.v1.PushBasis
+	32, // 20: pontoon.meta.v1.Object.uploading:type_name -> pontoon.meta.v1.Uploading
+	33, // 21: pontoon.meta.v1.Object.live:type_name -> pontoon.meta.v1.Live
+	34, // 22: pontoon.meta.v1.Object.condemned:type_name -> pontoon.meta.v1.Condemned
+	22, // 23: pontoon.meta.v1.Referrer.annotations:type_name -> pontoon.meta.v1.Annotation
+	9,  // 24: pontoon.meta.v1.Upload.opened:type_name -> pontoon.meta.v1.Stamp
+	36, // 25: pontoon.meta.v1.Upload.parts:type_name -> pontoon.meta.v1.Part
+	37, // 26: pontoon.meta.v1.Upload.pieces:type_name -> pontoon.meta.v1.Piece
+	3,  // 27: pontoon.meta.v1.Upload.outcome:type_name -> pontoon.meta.v1.UploadOutcome
+	38, // 28: pontoon.meta.v1.Upload.second:type_name -> pontoon.meta.v1.Upload
+	36, // 29: pontoon.meta.v1.PartPage.parts:type_name -> pontoon.meta.v1.Part
+	9,  // 30: pontoon.meta.v1.Lock.acquired:type_name -> pontoon.meta.v1.Stamp
+	42, // 31: pontoon.meta.v1.FencingTokens.series:type_name -> pontoon.meta.v1.TokenSeries
+	4,  // 32: pontoon.meta.v1.Event.action:type_name -> pontoon.meta.v1.Action
+	28, // 33: pontoon.meta.v1.Event.provenance:type_name -> pontoon.meta.v1.Provenance
+	44, // 34: pontoon.meta.v1.Event.findings:type_name -> pontoon.meta.v1.NewFindings
+	63, // 35: pontoon.meta.v1.Event.anomaly:type_name -> pontoon.meta.v1.AnomalyAlert
+	45, // 36: pontoon.meta.v1.NewFindings.worst:type_name -> pontoon.meta.v1.NewFinding
+	9,  // 37: pontoon.meta.v1.AuditRetention.set:type_name -> pontoon.meta.v1.Stamp
+	64, // 38: pontoon.meta.v1.Defect.kind:type_name -> pontoon.meta.v1.Kind
+	57, // 39: pontoon.meta.v1.Collection.requested:type_name -> pontoon.meta.v1.CycleRequest
+	58, // 40: pontoon.meta.v1.Collection.running:type_name -> pontoon.meta.v1.Cycle
+	56, // 41: pontoon.meta.v1.Collection.linking:type_name -> pontoon.meta.v1.Linking
+	9,  // 42: pontoon.meta.v1.Collection.leftovers_released:type_name -> pontoon.meta.v1.Stamp
+	9,  // 43: pontoon.meta.v1.Linking.ended:type_name -> pontoon.meta.v1.Stamp
+	9,  // 44: pontoon.meta.v1.CycleRequest.first:type_name -> pontoon.meta.v1.Stamp
+	9,  // 45: pontoon.meta.v1.CycleRequest.last:type_name -> pontoon.meta.v1.Stamp
+	9,  // 46: pontoon.meta.v1.Cycle.begun:type_name -> pontoon.meta.v1.Stamp
+	5,  // 47: pontoon.meta.v1.Cycle.trigger:type_name -> pontoon.meta.v1.CycleTrigger
+	6,  // 48: pontoon.meta.v1.Cycle.phase:type_name -> pontoon.meta.v1.CyclePhase
+	59, // 49: pontoon.meta.v1.Cycle.count:type_name -> pontoon.meta.v1.CycleCount
+	60, // 50: pontoon.meta.v1.Cycle.kept:type_name -> pontoon.meta.v1.CycleKept
+	7,  // 51: pontoon.meta.v1.Cycle.outcome:type_name -> pontoon.meta.v1.CycleOutcome
+	9,  // 52: pontoon.meta.v1.Cycle.ended:type_name -> pontoon.meta.v1.Stamp
+	57, // 53: pontoon.meta.v1.Cycle.request:type_name -> pontoon.meta.v1.CycleRequest
+	8,  // 54: pontoon.meta.v1.Backup.state:type_name -> pontoon.meta.v1.BackupState
+	9,  // 55: pontoon.meta.v1.Backup.opened:type_name -> pontoon.meta.v1.Stamp
+	9,  // 56: pontoon.meta.v1.Backup.completed:type_name -> pontoon.meta.v1.Stamp
+	9,  // 57: pontoon.meta.v1.Backup.retired:type_name -> pontoon.meta.v1.Stamp
+	58, // [58:58] is the sub-list for method output_type
+	58, // [58:58] is the sub-list for method input_type
+	58, // [58:58] is the sub-list for extension type_name
+	58, // [58:58] is the sub-list for extension extendee
+	0,  // [0:58] is the sub-list for field type_name
 }
 
 func init() { file_pontoon_meta_v1_state_proto_init() }
