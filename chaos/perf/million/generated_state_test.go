@@ -39,6 +39,10 @@ func filled(t *testing.T, o harness.Options) *harness.Cluster {
 	_, err := n.CLI("package", "search", "openssl")
 	harness.Must(t, err)
 	harness.Eventually(t, time.Hour, "the indexing and the pending compactions to finish", func() error {
+		if incomplete, err := n.Metric("pontoon_package_index_incomplete"); err != nil || incomplete > 0 {
+			harness.Sleep(t.Context(), time.Second)
+			return errors.Join(errors.New("the package index is incomplete"), err)
+		}
 		before := n.CPUTime()
 		harness.Sleep(t.Context(), time.Second)
 		if ran := n.CPUTime() - before; ran > 50*time.Millisecond {
