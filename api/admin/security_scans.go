@@ -79,9 +79,9 @@ func (s securityService) GetScanStatus(ctx context.Context, req *adminv1.GetScan
 	return out, viewAsCaller(ctx, s.ledger, "", func(v callerView) error {
 		scanners, readErr := v.Scanners()
 		out.Configured = len(scanners) > 0
-		out.Down = slices.ContainsFunc(scanners, func(s *metav1.Scanner) bool {
-			return s.GetTrouble() != "" && v.pullsFromAny(s.GetRepositories())
-		})
+		scanners = filter(scanners, func(s *metav1.Scanner) bool { return v.pullsFromAny(s.GetRepositories()) })
+		out.Scanners = mapped(scanners, (*metav1.Scanner).GetName)
+		out.Down = slices.ContainsFunc(scanners, func(s *metav1.Scanner) bool { return s.GetTrouble() != "" })
 		requests, err := v.ScanRequests(func(r *metav1.ScanRequest) bool {
 			inProject := slices.Contains([]string{policy.Everything, req.GetProject()}, meta.ScanRequestProject(r))
 			return (req.GetProject() == "" || inProject) && v.rights.Allows(policy.Pull, r.GetRepositories())

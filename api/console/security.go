@@ -165,6 +165,7 @@ func scanNotes(status *adminv1.GetScanStatusResponse) []element {
 	pending := len(status.GetPending())
 	return []element{
 		when(!status.GetConfigured(), note(warn, tr("security.no_scanner"))),
+		when(len(status.GetScanners()) > 0, note(info, tr("security.scanners", plain(strings.Join(status.GetScanners(), ", "))))),
 		when(status.GetDown(), note(warn, tr("security.down"))),
 		when(pending > 0, note(info, trCount("security.pending", pending))),
 	}

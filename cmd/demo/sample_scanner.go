@@ -15,7 +15,7 @@ import (
 // fails, so that a user's own image never appears to be clean.
 const scannerConfig = `scan:
   scanners:
-    - name: sample
+    - name: sample-data
       repositories: [shop/api, shop/web, platform/base]
       databaseage: 87600h
       env: {REPORTS: %q}

@@ -864,7 +864,9 @@ type GetScanStatusResponse struct {
 	Configured bool `protobuf:"varint,1,opt,name=configured,proto3" json:"configured,omitempty"`
 	Down       bool `protobuf:"varint,2,opt,name=down,proto3" json:"down,omitempty"`
 	// The pending scans of repositories that the caller may pull from, oldest first. At most 1,000 are listed.
-	Pending       []*PendingScan `protobuf:"bytes,3,rep,name=pending,proto3" json:"pending,omitempty"`
+	Pending []*PendingScan `protobuf:"bytes,3,rep,name=pending,proto3" json:"pending,omitempty"`
+	// The names of the scanners of repositories that the caller may pull from.
+	Scanners      []string `protobuf:"bytes,4,rep,name=scanners,proto3" json:"scanners,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -916,6 +918,13 @@ func (x *GetScanStatusResponse) GetDown() bool {
 func (x *GetScanStatusResponse) GetPending() []*PendingScan {
 	if x != nil {
 		return x.Pending
+	}
+	return nil
+}
+
+func (x *GetScanStatusResponse) GetScanners() []string {
+	if x != nil {
+		return x.Scanners
 	}
 	return nil
 }
@@ -1005,13 +1014,14 @@ const file_pontoon_admin_v1_security_proto_rawDesc = "" +
 	"\x06digest\x18\x03 \x01(\tR\x06digest\x128\n" +
 	"\trequested\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\trequested\"0\n" +
 	"\x14GetScanStatusRequest\x12\x18\n" +
-	"\aproject\x18\x01 \x01(\tR\aproject\"\x84\x01\n" +
+	"\aproject\x18\x01 \x01(\tR\aproject\"\xa0\x01\n" +
 	"\x15GetScanStatusResponse\x12\x1e\n" +
 	"\n" +
 	"configured\x18\x01 \x01(\bR\n" +
 	"configured\x12\x12\n" +
 	"\x04down\x18\x02 \x01(\bR\x04down\x127\n" +
-	"\apending\x18\x03 \x03(\v2\x1d.pontoon.admin.v1.PendingScanR\apending2\xa2\x03\n" +
+	"\apending\x18\x03 \x03(\v2\x1d.pontoon.admin.v1.PendingScanR\apending\x12\x1a\n" +
+	"\bscanners\x18\x04 \x03(\tR\bscanners2\xa2\x03\n" +
 	"\x0fSecurityService\x12b\n" +
 	"\fSearchImages\x12%.pontoon.admin.v1.SearchImagesRequest\x1a&.pontoon.admin.v1.SearchImagesResponse\"\x03\x90\x02\x01\x12h\n" +
 	"\x0eListViolations\x12'.pontoon.admin.v1.ListViolationsRequest\x1a(.pontoon.admin.v1.ListViolationsResponse\"\x03\x90\x02\x01\x12Z\n" +
