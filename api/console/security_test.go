@@ -93,6 +93,7 @@ func TestScanNow(t *testing.T) {
 	d.submit(d.get(shopApp.ImageURL("v1")).form("scan-now")).wantStatus(http.StatusConflict).has("no scanner is configured")
 
 	d.scanned("shop/app", image)
+	d.get(securityPath).has("Source of these results")
 	d.submit(d.get(shopApp.SecurityURL("v1")).form("scan-now")).has("A scan in shop/app was requested", "A requested scan has not finished")
 	d.submit(d.click(d.get(shopApp.URL()), "Scan now").form("scan")).has("A scan in shop/app was requested")
 	d.submit(d.click(d.get(securityPath+"?project=shop"), "Scan now").form("scan")).has("3 requested scans have not finished")

@@ -5968,6 +5968,10 @@ components:
           type: array
           description: The pending scans of repositories that the caller may pull from, oldest first. At most 1,000 are listed.
           items: {$ref: '#/components/schemas/pontoon.admin.v1.PendingScan'}
+        scanners:
+          type: array
+          description: The names of the scanners of repositories that the caller may pull from.
+          items: {type: string}
     pontoon.admin.v1.GetScrubRequest:
       type: object
       properties:
@@ -9898,6 +9902,9 @@ components:
         restored:
           type: array
           items: {$ref: '#/components/schemas/pontoon.admin.v1.Restored'}
+        warning:
+          type: string
+          description: Set if the history of the requested time has partly expired, so that some tags may be neither restored nor listed.
     pontoon.admin.v1.Restored:
       type: object
       properties:
