@@ -84,7 +84,7 @@ func readHeapUsage() heapUsage {
 // releaseUnusedMemory frees large block caches and garbage. It collects twice, because a buffer in a sync.Pool survives
 // the first collection.
 func releaseUnusedMemory() {
-	blockcache.Trim()
+	blockcache.Trim(time.Now())
 	runtime.GC()
 	debug.FreeOSMemory()
 }

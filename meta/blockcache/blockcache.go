@@ -3,16 +3,21 @@ package blockcache
 
 import (
 	"sync"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2"
 )
 
-// maxKept is the size of the blocks up to which Trim leaves a cache unchanged, in bytes.
-const maxKept = 4 << 20
+const (
+	// maxKept is the size of the blocks up to which Trim leaves a cache unchanged, in bytes.
+	maxKept = 4 << 20
+	// trimInterval keeps a node with few requests from reading the same blocks again and again.
+	trimInterval = 10 * time.Minute
+)
 
 var (
-	mu     sync.Mutex // guards caches
-	caches = map[*pebble.Cache]struct{}{}
+	mu     sync.Mutex                      // guards caches
+	caches = map[*pebble.Cache]time.Time{} // the time of the last trim
 )
 
 // Open is like pebble.Open, with a cache of o.CacheSize bytes that Trim can empty. Call unregister before closing the database.
@@ -27,7 +32,7 @@ func Open(dir string, o *pebble.Options) (db *pebble.DB, unregister func(), err 
 	}
 	mu.Lock()
 	defer mu.Unlock()
-	caches[cache] = struct{}{}
+	caches[cache] = time.Time{}
 	return db, func() {
 		mu.Lock()
 		defer mu.Unlock()
@@ -35,12 +40,13 @@ func Open(dir string, o *pebble.Options) (db *pebble.DB, unregister func(), err 
 	}, nil
 }
 
-// Trim empties each cache that holds more than 4 MiB. The caches keep their capacity, and later reads fill them again.
-func Trim() {
+// Trim empties each cache that holds more than 4 MiB, at most once in ten minutes. The caches keep their capacity.
+func Trim(now time.Time) {
 	mu.Lock()
 	defer mu.Unlock()
-	for cache := range caches {
-		if cache.Size() > maxKept {
+	for cache, trimmed := range caches {
+		if cache.Size() > maxKept && now.Sub(trimmed) >= trimInterval {
+			caches[cache] = now
 			release := cache.Reserve(int(cache.MaxSize())) // evicts all blocks
 			release()
 		}

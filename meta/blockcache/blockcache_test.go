@@ -3,6 +3,7 @@ package blockcache
 import (
 	"fmt"
 	"testing"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -25,7 +26,13 @@ func TestTrimEmptiesOnlyLargeCachesAndKeepsTheirCapacity(t *testing.T) {
 	if err := db.Flush(); err != nil {
 		t.Fatal(err)
 	}
-	for _, count := range []int64{rows / 10, rows, rows} {
+	now := time.Now()
+	for _, step := range []struct {
+		count   int64
+		after   time.Duration
+		emptied bool
+	}{{rows / 10, 0, false}, {rows, 0, true}, {rows, trimInterval / 2, false}, {rows, trimInterval, true}} {
+		count := step.count
 		for i := range count {
 			_, value, err := db.Get(fmt.Append(nil, i))
 			if err != nil {
@@ -36,8 +43,8 @@ func TestTrimEmptiesOnlyLargeCachesAndKeepsTheirCapacity(t *testing.T) {
 		if cached := db.Metrics().BlockCache.Size; cached < count*rowSize {
 			t.Errorf("%d rows were read, and only %d bytes are cached", count, cached)
 		}
-		Trim()
-		if cached := db.Metrics().BlockCache.Size; (cached == 0) != (count == rows) {
+		Trim(now.Add(step.after))
+		if cached := db.Metrics().BlockCache.Size; (cached == 0) != step.emptied {
 			t.Errorf("%d of %d rows were read, and Trim kept %d bytes", count, rows, cached)
 		}
 	}
