@@ -37,6 +37,7 @@ func TestOnlyLargeHTTP1BodiesAreCoalesced(t *testing.T) {
 		r := httptest.NewRequestWithContext(ctx, http.MethodPatch, "/", bytes.NewReader(make([]byte, c.size)))
 		r.ProtoMajor = c.protocol
 		body := coalescedBody(r)
+		body.Read(make([]byte, 1))
 		if got := isCoalescing(); got != c.want {
 			t.Errorf("%+v: coalescing is %t", c, got)
 		}

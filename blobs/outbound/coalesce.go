@@ -21,8 +21,11 @@ func Coalesce(body io.ReadCloser, length int64, conn net.Conn) io.ReadCloser {
 	if raw == nil || length < 4*lowWater {
 		return body
 	}
-	setLowWater(raw, lowWater)
-	c := &coalescedBody{body: body, left: length, restore: sync.OnceFunc(func() { setLowWater(raw, 1) })}
+	c := &coalescedBody{body: body, left: length, begin: sync.OnceFunc(func() { setLowWater(raw, lowWater) })}
+	c.restore = sync.OnceFunc(func() {
+		c.begin() // so that a later Read cannot raise the mark
+		setLowWater(raw, 1)
+	})
 	c.timer = time.AfterFunc(coalesceTimeout, c.restore)
 	c.timer.Stop()
 	return c
@@ -31,12 +34,15 @@ func Coalesce(body io.ReadCloser, length int64, conn net.Conn) io.ReadCloser {
 type coalescedBody struct {
 	body io.ReadCloser
 	left int64
+	// begin runs at the first Read, because it enlarges the socket's buffer, which a request that waits for admission does not need.
+	begin func()
 	// restore ends the coalescing. It must run before the body ends, because the connection is then reused.
 	restore func()
 	timer   *time.Timer
 }
 
 func (c *coalescedBody) Read(p []byte) (int, error) {
+	c.begin()
 	p = p[:min(len(p), 2*lowWater)]
 	c.timer.Reset(coalesceTimeout)
 	defer c.timer.Stop()
