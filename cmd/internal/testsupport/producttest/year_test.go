@@ -130,11 +130,11 @@ func increase(samples []sizes, name string, n int) (added, before meta.RangeSize
 
 func checkGrowth(t *testing.T, samples []sizes, documented map[string]documentedGrowth) {
 	const teams = windowDays / teamDays
-	var empty []string
 	last := samples[len(samples)-1]
 	for _, name := range slices.Sorted(maps.Keys(last)) {
-		if !slices.ContainsFunc(samples, func(s sizes) bool { return s[name].Rows > 0 }) {
-			empty = append(empty, name)
+		filled := slices.ContainsFunc(samples, func(s sizes) bool { return s[name].Rows > 0 })
+		if !filled && !slices.Contains(emptyRanges, name) {
+			t.Errorf("%q was always empty: fill it with a command in testdata/year", name)
 		}
 		added, before := increase(samples, name, teams)
 		if added != (meta.RangeSize{}) {
@@ -152,7 +152,16 @@ func checkGrowth(t *testing.T, samples []sizes, documented map[string]documented
 			t.Errorf("%q grows by %d bytes a year, but %s states %d", name, bytes, growthPage, want.bytes)
 		}
 	}
-	t.Logf("these key ranges were empty at every measurement: %q", empty)
+}
+
+// emptyRanges have only short-lived rows, or belong to features that the workload does not use. The growth of the latter is unchecked.
+var emptyRanges = []string{
+	"absent", "access source", "activity backfill", "adopted store", "anomaly alert", "audit retention", "defect", "delegated entry",
+	"departed", "described", "disabled", "doomed", "faulty", "freeze", "imported credential", "imported credential name",
+	"imported login", "inherited tag", "join token", "lock", "mirror upload", "namespace", "package list", "part page",
+	"password link", "pin", "proxy sighting", "range 0x27", "range 0x39", "range 0x3c", "range 0x5c", "region copy", "region stores",
+	"replica copy", "run", "scan request", "scrub finding", "seen", "served", "set aside", "setback", "setting source",
+	"store roles", "superseded piece", "ticket", "ticket attempts", "unverified", "upstream tag", "wanted",
 }
 
 // growthPage is the only list of exceptions, so that the manual cannot disagree with the test.

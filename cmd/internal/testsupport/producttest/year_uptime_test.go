@@ -19,7 +19,8 @@ const (
 	limitedCaches, limitedCacheBytes = "the caches of rows, recent writes and log entries", 12 << 20
 )
 
-var fillsLimitedCache = regexp.MustCompile(`^meta\.|^proto/compat\.|ledger\.encodeGroup|inventory\)\.followEvents`)
+var fillsLimitedCache = regexp.MustCompile(`^meta\.(lookup|\(\*rowCache\)|\(\*writeBuffer\))|` +
+	`^proto/compat\.|ledger\.encodeGroup|inventory\)\.followEvents`)
 
 // TestUptime runs the workload of TestYear in one process, because restarts hide leaks of memory, goroutines and metric series.
 // Days and retention periods are shortened. Without -product.year, it only checks that the process can be measured.
