@@ -89,6 +89,11 @@ func describeDisruption(then, now *metav1.Era) string {
 // checkSchedulable rejects scheduled runs after a disruption, when ages, pull times and pins may not be what users
 // expect.
 func checkSchedulable(system *metav1.System, s *metav1.RetentionState, now *metav1.Era) error {
+	if system.GetRecovered().GetPaused() {
+		return Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_RETENTION,
+			"the cluster was recovered: scheduled retention is paused until you run `pontoon cluster resume`, "+
+				"and then `pontoon retention run`")
+	}
 	if paused(system) {
 		return Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_RETENTION,
 			"the cluster was restored: scheduled retention is paused until you run `pontoon cluster resume`")

@@ -79,7 +79,9 @@ func (s securityService) GetScanStatus(ctx context.Context, req *adminv1.GetScan
 	return out, viewAsCaller(ctx, s.ledger, "", func(v callerView) error {
 		scanners, readErr := v.Scanners()
 		out.Configured = len(scanners) > 0
-		scanners = filter(scanners, func(s *metav1.Scanner) bool { return v.pullsFromAny(s.GetRepositories()) })
+		scanners = filter(scanners, func(s *metav1.Scanner) bool {
+			return v.pullsFromAny(s.GetRepositories()) && scansProject(s, req.GetProject())
+		})
 		out.Scanners = mapped(scanners, (*metav1.Scanner).GetName)
 		out.Down = slices.ContainsFunc(scanners, func(s *metav1.Scanner) bool { return s.GetTrouble() != "" })
 		requests, err := v.ScanRequests(func(r *metav1.ScanRequest) bool {
@@ -102,6 +104,13 @@ func (v callerView) pullsFromAny(patterns []string) bool {
 			first, _, _ := strings.Cut(pulled, "/")
 			return first == project || first == policy.Everything || project == policy.Everything
 		})
+	})
+}
+
+// scansProject reports whether a scanner applies to a part of the project. An empty project means any.
+func scansProject(s *metav1.Scanner, project string) bool {
+	return project == "" || len(s.GetRepositories()) == 0 || slices.ContainsFunc(s.GetRepositories(), func(pattern string) bool {
+		return pattern == policy.Everything || meta.ProjectOf(pattern) == project
 	})
 }
 

@@ -59,6 +59,9 @@ func newRetentionShow(a *app) *cobra.Command {
 			if err != nil {
 				return err
 			}
+			if projectFlag(cmd) == "" && len(current.GetSelfServiceRules()) > 0 && !a.wantsJSON() {
+				verb.Say(cmd.ErrOrStderr(), "# a project's own schedule is shown only with --project")
+			}
 			return a.show(current, func(w io.Writer) { fmt.Fprintf(w, "%s", text) })
 		},
 	}
