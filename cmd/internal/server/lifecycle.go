@@ -28,7 +28,7 @@ func (r *registry) openLifecycle(context.Context) error {
 // adminLifecycle returns the admin API's configuration for trash and retention.
 func adminLifecycle(c *config.Config) admin.Lifecycle {
 	return admin.Lifecycle{
-		Rest:      pace.RestInteractive,
+		Rest:      pace.Rest,
 		RestAfter: 250 * time.Millisecond,
 		CheckSchedule: func(text string) error {
 			_, err := schedule.Parse(text)
