@@ -57,7 +57,7 @@ func simulatePreparedNode(t *testing.T, prepare func(*registry), test func(*test
 		}
 		c := parseConfig(t, strings.ReplaceAll(jobsConfig, "DIR", dir), env...)
 		process := testProcess()
-		process.Simulation = memnet.New()
+		process.Simulation = simulatedNetwork{memnet.New()}
 		r, err := open(t.Context(), c.Config, process, slog.New(slog.DiscardHandler))
 		if err != nil {
 			t.Fatal(err)
@@ -150,3 +150,8 @@ func TestEveryViewShowsEachBrokenJobWithinAMinute(t *testing.T) {
 		})
 	})
 }
+
+// simulatedNetwork is a Simulation that skips no time.
+type simulatedNetwork struct{ *memnet.Network }
+
+func (simulatedNetwork) Skipped() time.Duration { return 0 }
