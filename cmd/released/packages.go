@@ -13,6 +13,7 @@ import (
 var newPackages = map[string]string{
 	"blobs/outbound":  "used in blobs, cluster, api and cmd, which share no internal folder",
 	"blobs/testport":  "tests in all layers get their ports from it",
+	"meta/blockcache": "used in meta and cmd, which share no internal folder",
 	"meta/field":      "errors in all layers name their fields through it",
 	"meta/health":     "jobs in all layers report their health through it",
 	"meta/healthtest": "used by the tests of jobs in all layers",
