@@ -72,7 +72,7 @@ func TestResumeSaysThatRetentionNeedsAnApprovalAfterARecovery(t *testing.T) {
 	d := newRevertible(t, 1, "backup: {enabled: true}\n")
 	d.n.SetRetention("schedule: '@daily'\n" + harness.DeleteDevTagsRules)
 	d.recoverCopy()
-	d.n.WaitForOutput("and then `pontoon retention run`", "status")
+	d.n.WaitForOutput("and then `pontoon retention run", "status")
 	if out := d.n.MustCLI("cluster", "resume", "--yes"); !strings.Contains(out, "`pontoon retention run") {
 		t.Errorf("the output does not ask for the approval: %s", out)
 	}
