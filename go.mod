@@ -4,28 +4,28 @@ go 1.26.0
 
 require (
 	connectrpc.com/connect v1.21.1 // the admin API: gRPC and JSON over HTTP from one definition
-	filippo.io/age v1.3.2 // encrypted backups, in a format that the age program also reads
-	github.com/Azure/azure-sdk-for-go/sdk/azcore v1.23.1 // Azure: requests and errors
-	github.com/Azure/azure-sdk-for-go/sdk/azidentity v1.14.1 // Azure: service principals, managed identities and workload identities
+	filippo.io/age v1.4.0 // encrypted backups, in a format that the age program also reads
+	github.com/Azure/azure-sdk-for-go/sdk/azcore v1.24.1 // Azure: requests and errors
+	github.com/Azure/azure-sdk-for-go/sdk/azidentity v1.15.0 // Azure: service principals, managed identities and workload identities
 	github.com/Azure/azure-sdk-for-go/sdk/storage/azblob v1.8.0 // the Azure Blob Storage client. Hold at v1.8.0: v1.8.1 adds Apache Arrow
 	github.com/BurntSushi/toml v1.6.0 // the agent: reads containerd's hosts.toml and config.toml, and reports the order of tables
 	github.com/CycloneDX/cyclonedx-go v0.12.0 // scanning: writes package lists; make release: the bill of materials
 	github.com/KimMachineGun/automemlimit v1.0.2 // reads the memory limit from cgroups v1 and v2, however they are mounted
 	github.com/anishathalye/porcupine v1.3.1 // tests: checks histories for linearizability
-	github.com/aws/aws-sdk-go-v2 v1.47.7 // S3, with the standard AWS credential chain
-	github.com/aws/aws-sdk-go-v2/config v1.33.15 // S3: profiles, roles, web identity
-	github.com/aws/aws-sdk-go-v2/credentials v1.20.15 // S3: keys from the configuration file
-	github.com/aws/aws-sdk-go-v2/service/ecr v1.67.4 // ECR logins: knows the endpoints of every partition, and the SDK's standard overrides
-	github.com/aws/aws-sdk-go-v2/service/s3 v1.114.8 // the S3 client
-	github.com/aws/aws-sdk-go-v2/service/sts v1.51.8 // ECR logins: assumes a role
-	github.com/aws/smithy-go v1.28.8 // S3: error codes
+	github.com/aws/aws-sdk-go-v2 v1.51.2 // S3, with the standard AWS credential chain
+	github.com/aws/aws-sdk-go-v2/config v1.34.3 // S3: profiles, roles, web identity
+	github.com/aws/aws-sdk-go-v2/credentials v1.22.3 // S3: keys from the configuration file
+	github.com/aws/aws-sdk-go-v2/service/ecr v1.72.2 // ECR logins: knows the endpoints of every partition, and the SDK's standard overrides
+	github.com/aws/aws-sdk-go-v2/service/s3 v1.119.3 // the S3 client
+	github.com/aws/aws-sdk-go-v2/service/sts v1.57.3 // ECR logins: assumes a role
+	github.com/aws/smithy-go v1.33.0 // S3: error codes
 	github.com/boombuler/barcode v1.2.0 // account totp enroll: the QR code in a terminal; otp uses it too
 	github.com/bufbuild/protocompile v0.14.1 // make reference: reads the .proto files with their comments, without protoc or buf
 	github.com/ccojocar/zxcvbn-go v1.0.4 // local users: only its list of common passwords
 	github.com/cockroachdb/pebble/v2 v2.1.7 // the metadata store: ordered keys, cheap checkpoints, and recovery to a prefix of the writes without fsync
 	github.com/digitorus/timestamp v0.0.0-20231217203849-220c5c2851b7 // tests: a timestamp authority for Notation signatures
-	github.com/docker/cli v29.7.2+incompatible // login: stores a secret as docker does, also through credential helpers
-	github.com/envoyproxy/go-control-plane/envoy v1.39.1-0.20260819172001-e6e3fd93e4be // tests: validates the Envoy configuration; the version is the one that grpc requires
+	github.com/docker/cli v29.10.2+incompatible // login: stores a secret as docker does, also through credential helpers
+	github.com/envoyproxy/go-control-plane/envoy v1.40.1-0.20261014170222-9c4befd3c419 // tests: validates the Envoy configuration; the version is the one that grpc requires
 	github.com/go-jose/go-jose/v4 v4.1.9 // registry tokens: accepts only the listed algorithms and rejects duplicate claims
 	github.com/go-ldap/ldap/v3 v3.4.15 // LDAP authentication: paged searches, StartTLS, escaping
 	github.com/go-logr/logr v1.4.4 // traces: the OpenTelemetry SDK logs through it
@@ -51,67 +51,68 @@ require (
 	github.com/robfig/cron/v3 v3.0.1 // the schedule type in the first release's Go API; tests: schedules are due at the same times as in that release
 	github.com/rogpeppe/go-internal v1.16.0 // tests: command-line scripts (testscript)
 	github.com/santhosh-tekuri/jsonschema/v6 v6.0.3 // tests: an independent validator for the JSON Schema of pontoon apply
-	github.com/sigstore/protobuf-specs v0.5.1 // Cosign signatures: the bundle types
+	github.com/sigstore/protobuf-specs v0.5.2 // Cosign signatures: the bundle types
 	github.com/sigstore/sigstore-go v1.3.0 // keyless signatures: logs, timestamps, trusted roots. Hold at v1.3.0: v1.4 requires Go 1.27
 	github.com/sony/gobreaker/v2 v2.4.0 // the circuit breaker for the object store: small, no dependencies, supports two-step calls
 	github.com/spf13/cobra v1.10.2 // the command line: help, completion and POSIX flags
-	github.com/spf13/pflag v1.0.10 // cobra's flags, for flag aliases
-	github.com/spiffe/go-spiffe/v2 v2.8.1 // SPIFFE IDs, bundles and X.509-SVIDs; the version is the one that grpc requires
+	github.com/spf13/pflag v1.1.0 // cobra's flags, for flag aliases
+	github.com/spiffe/go-spiffe/v2 v2.8.2 // SPIFFE IDs, bundles and X.509-SVIDs; the version is the one that grpc requires
 	github.com/veraison/go-cose v1.3.0 // Notation signatures: limits the keys in a COSE envelope before Notation's library uses them
 	github.com/yuin/goldmark v1.8.8 // READMEs in the console: CommonMark and tables, without dependencies, with replaceable parsers for our limits
-	go.etcd.io/bbolt v1.5.0 // options for the Raft log file
-	go.opentelemetry.io/otel v1.45.0 // traces: attributes and W3C trace context
-	go.opentelemetry.io/otel/exporters/otlp/otlptrace/otlptracegrpc v1.45.0 // traces: OTLP over gRPC
-	go.opentelemetry.io/otel/exporters/otlp/otlptrace/otlptracehttp v1.45.0 // traces: OTLP over HTTP
-	go.opentelemetry.io/otel/sdk v1.45.0 // traces: sampling, batching and the standard OTEL_* variables
-	go.opentelemetry.io/otel/trace v1.45.0 // traces: the span API
-	go.opentelemetry.io/proto/otlp v1.11.0 // tests: decodes exported spans
+	go.etcd.io/bbolt v1.5.1 // options for the Raft log file
+	go.opentelemetry.io/otel v1.48.0 // traces: attributes and W3C trace context
+	go.opentelemetry.io/otel/exporters/otlp/otlptrace/otlptracegrpc v1.48.0 // traces: OTLP over gRPC
+	go.opentelemetry.io/otel/exporters/otlp/otlptrace/otlptracehttp v1.48.0 // traces: OTLP over HTTP
+	go.opentelemetry.io/otel/sdk v1.48.0 // traces: sampling, batching and the standard OTEL_* variables
+	go.opentelemetry.io/otel/trace v1.48.0 // traces: the span API
+	go.opentelemetry.io/proto/otlp v1.12.0 // tests: decodes exported spans
 	go.uber.org/goleak v1.3.0 // tests: detects goroutine leaks
 	go.yaml.in/yaml/v3 v3.0.6 // the configuration file, with line numbers for keys
-	golang.org/x/crypto v0.58.0 // Argon2id and bcrypt for passwords; the ACME client
+	golang.org/x/crypto v0.62.0 // Argon2id and bcrypt for passwords; the ACME client
 	golang.org/x/crypto/x509roots/fallback v0.0.0-20261202032733-168022f7de66 // make release: Mozilla's CA certificates for the image, identical on every machine. Update it before a release
-	golang.org/x/net v0.62.0 // HTTP/2 server settings, and connection limits
+	golang.org/x/net v0.65.0 // HTTP/2 server settings, and connection limits
 	golang.org/x/oauth2 v0.38.0 // OIDC login: the authorization code flow and the device flow
-	golang.org/x/sync v0.24.0 // errgroup, to wait for goroutines
-	golang.org/x/sys v0.49.0 // peer credentials of the Unix socket, file locks
-	golang.org/x/term v0.47.0 // setup: terminal prompts, passwords without echo
-	golang.org/x/text v0.43.0 // decodes user and secret files that Windows saved as UTF-16
+	golang.org/x/sync v0.25.0 // errgroup, to wait for goroutines
+	golang.org/x/sys v0.51.0 // peer credentials of the Unix socket, file locks
+	golang.org/x/term v0.49.0 // setup: terminal prompts, passwords without echo
+	golang.org/x/text v0.45.0 // decodes user and secret files that Windows saved as UTF-16
 	golang.org/x/time v0.16.0 // the rate limit for deletions
-	google.golang.org/genproto/googleapis/rpc v0.0.0-20260817212433-ac3dfec99bb1 // standard error details of the admin API
-	google.golang.org/grpc v1.85.0 // node-to-node RPC
+	google.golang.org/genproto/googleapis/rpc v0.0.0-20261214173527-5f09e1c32006 // standard error details of the admin API
+	google.golang.org/grpc v1.86.0 // node-to-node RPC
 	google.golang.org/protobuf v1.36.12 // commands and rows
 )
 
-require github.com/klauspost/compress v1.20.3 // backups and imported archives: zstd
+require github.com/klauspost/compress v1.21.0 // backups and imported archives: zstd
 
 require (
 	cel.dev/expr v0.25.3 // indirect
 	filippo.io/hpke v0.4.0 // indirect
-	github.com/Azure/azure-sdk-for-go/sdk/internal v1.12.0 // indirect
+	github.com/Azure/azure-sdk-for-go/sdk/internal v1.13.1 // indirect
 	github.com/Azure/go-ntlmssp v0.1.1 // indirect
-	github.com/AzureAD/microsoft-authentication-library-for-go v1.8.0 // indirect
+	github.com/AzureAD/microsoft-authentication-library-for-go v1.10.1 // indirect
 	github.com/DataDog/zstd v1.5.7 // indirect
 	github.com/RaduBerinde/axisds v0.1.0 // indirect
 	github.com/RaduBerinde/btreemap v0.0.0-20250419174037-3d62b7205d54 // indirect
 	github.com/armon/go-metrics v0.4.1 // indirect
 	github.com/asaskevich/govalidator v0.0.0-20230301143203-a9d515a09cc2 // indirect
-	github.com/aws/aws-sdk-go-v2/aws/protocol/eventstream v1.7.26 // indirect
-	github.com/aws/aws-sdk-go-v2/feature/ec2/imds v1.20.7 // indirect
-	github.com/aws/aws-sdk-go-v2/internal/configsources v1.5.10 // indirect
-	github.com/aws/aws-sdk-go-v2/internal/endpoints/v2 v2.8.10 // indirect
-	github.com/aws/aws-sdk-go-v2/internal/v4a v1.5.10 // indirect
-	github.com/aws/aws-sdk-go-v2/service/internal/accept-encoding v1.13.24 // indirect
-	github.com/aws/aws-sdk-go-v2/service/internal/checksum v1.11.11 // indirect
-	github.com/aws/aws-sdk-go-v2/service/internal/presigned-url v1.14.10 // indirect
-	github.com/aws/aws-sdk-go-v2/service/internal/s3shared v1.20.10 // indirect
-	github.com/aws/aws-sdk-go-v2/service/signin v1.12.3 // indirect
-	github.com/aws/aws-sdk-go-v2/service/sso v1.39.3 // indirect
-	github.com/aws/aws-sdk-go-v2/service/ssooidc v1.44.3 // indirect
+	github.com/aws/aws-sdk-go-v2/aws/protocol/eventstream v1.8.2 // indirect
+	github.com/aws/aws-sdk-go-v2/feature/ec2/imds v1.20.17 // indirect
+	github.com/aws/aws-sdk-go-v2/internal/configsources v1.5.20 // indirect
+	github.com/aws/aws-sdk-go-v2/internal/endpoints/v2 v2.8.20 // indirect
+	github.com/aws/aws-sdk-go-v2/internal/v4a v1.5.20 // indirect
+	github.com/aws/aws-sdk-go-v2/service/internal/accept-encoding v1.13.32 // indirect
+	github.com/aws/aws-sdk-go-v2/service/internal/checksum v1.11.21 // indirect
+	github.com/aws/aws-sdk-go-v2/service/internal/presigned-url v1.14.20 // indirect
+	github.com/aws/aws-sdk-go-v2/service/internal/s3shared v1.21.2 // indirect
+	github.com/aws/aws-sdk-go-v2/service/signin v1.16.3 // indirect
+	github.com/aws/aws-sdk-go-v2/service/sso v1.41.3 // indirect
+	github.com/aws/aws-sdk-go-v2/service/ssooidc v1.46.3 // indirect
 	github.com/aymerick/douceur v0.2.0 // indirect
 	github.com/beorn7/perks v1.0.1 // indirect
 	github.com/blang/semver v3.5.1+incompatible // indirect
 	github.com/boltdb/bolt v1.3.1 // indirect
 	github.com/cenkalti/backoff/v5 v5.0.3 // indirect
+	github.com/cenkalti/backoff/v7 v7.0.3 // indirect
 	github.com/cespare/xxhash/v2 v2.3.0 // indirect
 	github.com/cncf/xds/go v0.0.0-20260202195803-dba9d589def2 // indirect
 	github.com/cockroachdb/crlib v0.0.0-20241112164430-1264a2edc35b // indirect
@@ -155,14 +156,14 @@ require (
 	github.com/go-viper/mapstructure/v2 v2.5.0 // indirect
 	github.com/gogo/protobuf v1.3.2 // indirect
 	github.com/golang-jwt/jwt/v4 v4.5.2 // indirect
-	github.com/golang-jwt/jwt/v5 v5.3.1 // indirect
+	github.com/golang-jwt/jwt/v5 v5.4.0 // indirect
 	github.com/golang/snappy v0.0.5-0.20231225225746-43d5d4cd4e0e // indirect
 	github.com/google/btree v1.1.3 // indirect
 	github.com/google/certificate-transparency-go v1.3.3 // indirect
 	github.com/google/go-cmp v0.7.0 // indirect
 	github.com/google/uuid v1.6.0 // indirect
 	github.com/gorilla/css v1.0.1 // indirect
-	github.com/grpc-ecosystem/grpc-gateway/v2 v2.29.0 // indirect
+	github.com/grpc-ecosystem/grpc-gateway/v2 v2.34.0 // indirect
 	github.com/hashicorp/errwrap v1.1.0 // indirect
 	github.com/hashicorp/go-immutable-radix v1.3.1 // indirect
 	github.com/hashicorp/go-metrics v0.6.0 // indirect
@@ -210,13 +211,15 @@ require (
 	github.com/transparency-dev/merkle v0.0.2 // indirect
 	github.com/x448/float16 v0.8.4 // indirect
 	github.com/youmark/pkcs8 v0.0.0-20240726163527-a2c0da244d78 // indirect
-	go.opentelemetry.io/auto/sdk v1.2.1 // indirect
-	go.opentelemetry.io/otel/exporters/otlp/otlptrace v1.45.0 // indirect
-	go.opentelemetry.io/otel/metric v1.45.0 // indirect
-	golang.org/x/exp v0.0.0-20251023183803-a4bb9ffd2546 // indirect
-	golang.org/x/mod v0.41.0 // indirect
-	golang.org/x/tools v0.51.0 // indirect
-	google.golang.org/genproto/googleapis/api v0.0.0-20260817212433-ac3dfec99bb1 // indirect
+	go.opentelemetry.io/auto/sdk v1.2.2 // indirect
+	go.opentelemetry.io/otel/exporters/otlp/otlptrace v1.48.0 // indirect
+	go.opentelemetry.io/otel/log v1.48.0 // indirect
+	go.opentelemetry.io/otel/metric v1.48.0 // indirect
+	golang.org/x/crypto/openpgp v0.1.0-deprecated // indirect
+	golang.org/x/exp v0.0.0-20261113113407-e3970619a1a4 // indirect
+	golang.org/x/mod v0.43.0 // indirect
+	golang.org/x/tools v0.53.0 // indirect
+	google.golang.org/genproto/googleapis/api v0.0.0-20261208174415-ec42e8b014cb // indirect
 	gotest.tools/v3 v3.5.2 // indirect
 	k8s.io/klog/v2 v2.140.0 // indirect
 	oras.land/oras-go/v2 v2.6.4 // indirect
