@@ -67,7 +67,7 @@ func (sc *scanCheck) addGaps(gaps *scanGaps, platform Digest, results []scanResu
 		gaps.missing = "it is " + ReasonEncrypted
 	case !slices.ContainsFunc(results, func(r scanResult) bool { return !isUnscannable(r.report) }):
 		gaps.missing = results[0].scanner.GetName() + " does not support this kind of image"
-		if IsUnassessed(results[0].report) {
+		if isUnassessed(results[0].report) {
 			gaps.missing = results[0].report.GetTrouble()
 		}
 	}

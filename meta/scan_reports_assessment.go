@@ -40,8 +40,8 @@ func LacksAssessment(r *metav1.Report) bool {
 	return isTrivy && !strings.HasPrefix(version, "v") && !isUnscannable(r) && assessmentOf(r) == ""
 }
 
-// IsUnassessed reports whether the last completed scan could not assess the image's operating system.
-func IsUnassessed(r *metav1.Report) bool { return strings.HasPrefix(assessmentOf(r), notAssessed) }
+// isUnassessed reports whether the last completed scan could not assess the image's operating system.
+func isUnassessed(r *metav1.Report) bool { return strings.HasPrefix(assessmentOf(r), notAssessed) }
 
 // IsPartlyScanned reports whether an image has completed scans, and all of them omit its operating system. It is false before
 // version 12, so that other programs start to reject such an image when policies do.
@@ -49,7 +49,7 @@ func (v *View) IsPartlyScanned(repository string, d Digest) (partly bool) {
 	scanners, _ := v.ScannersOf(repository) // the error is kept in rows.err
 	for _, s := range scanners {
 		switch report := v.reportWithEncryption(d, s.GetName()); {
-		case IsUnassessed(report):
+		case isUnassessed(report):
 			partly = true
 		case report.GetScanned() != nil && !isUnscannable(report):
 			return false
@@ -70,7 +70,7 @@ func CoveredComponents(r *metav1.Report) []string {
 // returned as unscannable. Its vulnerabilities still count.
 func (r *rows) effectiveReport(d Digest, scanner string) *metav1.Report {
 	report := r.reportWithEncryption(d, scanner)
-	if !IsUnassessed(report) {
+	if !isUnassessed(report) {
 		return report
 	}
 	report = proto.CloneOf(report)

@@ -110,7 +110,7 @@ func (e *evidence) lacksOnlyOperatingSystem(d Digest) (unassessed bool) {
 		if report.GetScanned() == nil || report.GetOmitted() > 0 || isUnscannable(report) {
 			return false
 		}
-		unassessed = unassessed || IsUnassessed(report)
+		unassessed = unassessed || isUnassessed(report)
 	}
 	return unassessed
 }
@@ -123,7 +123,7 @@ func (e *evidence) reported(d Digest) (ids []string) {
 		name, _ := cutName(rest[2:]) // after the severity and the class
 		if id := strings.ToUpper(exposureID(name)); e.gone[id] {
 			ids = append(ids, id)
-			if IsUnassessed(e.search.v.report(d, scanner)) {
+			if isUnassessed(e.search.v.report(d, scanner)) {
 				e.inLanguagePackage[id] = true
 			}
 		}

@@ -26,7 +26,7 @@ func (v *View) unassessedImages(now int64) []string {
 	upgraded := proto.CloneOf(v.system)
 	upgraded.Version = version12
 	return v.findTags(v.rulesDenyingUnscanned, func(rules []admissionRule, repository string, d Digest) bool {
-		return v.hasCompletedScan(repository, d, IsUnassessed) && v.failsAt(upgraded, rules, repository, d, now)
+		return v.hasCompletedScan(repository, d, isUnassessed) && v.failsAt(upgraded, rules, repository, d, now)
 	})
 }
 

@@ -13,8 +13,8 @@ const (
 	// maxMultiplexedWait is like maxWait for an HTTP/2 body. An unread body fills the flow control window and blocks all uploads on
 	// its connection, so this is well below maxClientDelay.
 	maxMultiplexedWait = 2 * time.Second
-	// ReadCost is the memory for each byte that io.ReadAll returns.
-	ReadCost = 2
+	// readCost is the memory for each byte that io.ReadAll returns.
+	readCost = 2
 )
 
 // transfer is a read from a client or an upstream, a write to a client, or a stream.
@@ -84,7 +84,7 @@ func (r *Reservation) Flush(w http.ResponseWriter) error {
 	return client.Flush()
 }
 
-// Reader returns a reader that reserves ReadCost bytes for each byte of src. Its reads fail like Grow. If src is slow and other requests
+// Reader returns a reader that reserves readCost bytes for each byte of src. Its reads fail like Grow. If src is slow and other requests
 // need the memory, they call abort, and the read returns ErrExhausted. abort is nil if src never blocks.
 func (r *Reservation) Reader(ctx context.Context, src io.Reader, abort func()) io.Reader {
 	return &reader{ctx: ctx, memory: r, src: src, abort: abort}
@@ -110,7 +110,7 @@ func (r *reader) Read(p []byte) (int, error) {
 	if r.multiplexed {
 		limit = maxMultiplexedWait
 	}
-	if err := r.memory.grow(r.ctx, ReadCost*int64(n), limit-r.memory.waited); err != nil {
+	if err := r.memory.grow(r.ctx, readCost*int64(n), limit-r.memory.waited); err != nil {
 		return 0, err
 	}
 	return n, err

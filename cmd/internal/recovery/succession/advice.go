@@ -13,7 +13,7 @@ type Cause string
 const (
 	NewerMarker  Cause = "its stores were used by a newer state"
 	NewerBackups Cause = "its backups are newer than its state"
-	NewerReplica Cause = "its replica is newer than its state"
+	newerReplica Cause = "its replica is newer than its state"
 	Replaced     Cause = "a restored cluster has taken over: push to that cluster"
 	FailedOver   Cause = "its standby site has taken over: push to that site"
 )
@@ -23,7 +23,7 @@ func (c Cause) IsTakeover() bool { return c == Replaced || c == FailedOver }
 
 // Rank is higher for a cause whose advice recovers more.
 func (c Cause) Rank() int {
-	return map[Cause]int{NewerBackups: 1, NewerReplica: 1, Replaced: 2, FailedOver: 3}[c]
+	return map[Cause]int{NewerBackups: 1, newerReplica: 1, Replaced: 2, FailedOver: 3}[c]
 }
 
 func (s Store) cause() Cause {
@@ -33,7 +33,7 @@ func (s Store) cause() Cause {
 	case s.ForeignBackups == 0:
 		return NewerMarker
 	case s.Role == Replica:
-		return NewerReplica
+		return newerReplica
 	}
 	return NewerBackups
 }
@@ -56,7 +56,7 @@ func (c Cause) Advice(clusterID string) string {
 		return "if the restored cluster was only a drill, stop it and see `pontoon cluster resume --dry-run`. Otherwise " + retire
 	case NewerBackups:
 		return putBack + stop + restore + resume
-	case NewerReplica:
+	case newerReplica:
 		return "if the primary store or the backup location is only unmounted or unreachable, fix that first. Then, " + putBack + stop +
 			"move the settings under replica to storage, remove any bucket or directory from the backup section, " + restore + resume
 	}
