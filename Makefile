@@ -317,9 +317,10 @@ sim: ## simulate NODES (3) nodes with faults for DURATION (1h) of simulated time
 	run=$$(.ci/marked sim cluster); go test -count=1 -v -timeout 1h ./cluster -run "$$run" \
 		-sim.duration=$(or $(DURATION),1h) -sim.nodes=$(or $(NODES),3) -sim.seed=$(or $(SEED),0)
 
-fuzz: ## run each fuzz target for FUZZTIME (30s)
-	@grep -ro --include='*_test.go' '^func Fuzz\w*' . | while IFS=': ' read -r file _ target; do \
-		go test $$(dirname $$file) -run '^$$' -fuzz "^$$target$$" -fuzztime $(or $(FUZZTIME),30s) -fuzzminimizetime 1x </dev/null; \
+fuzz: ## run each fuzz target for FUZZTIME (30s), with 2 GiB of memory for each process (ONLY=regexp)
+	@grep -ro --include='*_test.go' '^func Fuzz\w*' . | grep -E '$(value ONLY)' | while IFS=': ' read -r file _ target; do \
+		go test -exec 'prlimit --data=2147483648' $$(dirname $$file) \
+			-run '^$$' -fuzz "^$$target$$" -fuzztime $(or $(FUZZTIME),30s) -fuzzminimizetime 1x </dev/null; \
 	done
 
 ## Benchmarks

@@ -44,8 +44,9 @@ func newID() string { return strings.ToLower(rand.Text()) }
 // parsePointer returns the pointer in body, or nil if body is something else.
 func parsePointer(body []byte) (*pointer, error) {
 	var o pointerObject
-	if json.Unmarshal(body, &o) == nil && o.Pointer != nil && !validID.MatchString(o.Pointer.ID) {
-		return nil, fmt.Errorf("the pointer has an invalid ID: %w", blobs.ErrCorrupt)
+	decoded := json.Unmarshal(body, &o) == nil
+	if o.Pointer != nil && (!decoded || !validID.MatchString(o.Pointer.ID)) {
+		return nil, fmt.Errorf("the pointer is invalid: %w", blobs.ErrCorrupt)
 	}
 	return o.Pointer, nil
 }

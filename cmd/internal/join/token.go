@@ -85,7 +85,7 @@ func ParseToken(text string) (t Token, err error) {
 	if err == nil && len(raw) > addressAt+crc32.Size {
 		t = Token{[secretBytes]byte(raw), trust.CAPin(raw[secretBytes:]), string(raw[addressAt : len(raw)-crc32.Size])}
 	}
-	if t.Encode() != text {
+	if t.Address == "" || t.Encode() != text {
 		return Token{}, errors.New("the join token is incomplete or was altered: copy it again")
 	}
 	return t, nil
