@@ -16,7 +16,7 @@ const (
 	rangeAccount       byte = 0x38 // name subject -> Account
 	rangeJob           byte = 0x39 // name subject, name id -> Secret
 	rangeTokenExchange byte = 0x3a // u64 expiry, SHA-256 of ID token -> Trade
-	rangeExternalID    byte = 0x3b // name source, SHA-256 of id, name subject -> nothing: finds an account's name by its external ID
+	rangeExternalID    byte = 0x3b // name source, SHA-256 of id, name subject -> nothing: finds an account by its ID; see also movedIDKey
 	rangeFailedBinds   byte = 0x3c // SHA-256 of an LDAP entry's id -> FailedBinds
 )
 
@@ -72,17 +72,34 @@ func (a Access) checkExternalLogin(id *policy.Identity) error {
 	if id.Trust != "" && a.rules.Trust(id.Subject, id.Trust) == nil {
 		return unauthenticated("the mapping of this ID token to %s has changed or was removed", id.Subject)
 	}
-	if id.Source == "" {
+	if id.Source == "" || id.Unrecorded {
 		return nil
 	}
-	switch row := a.Account(id.Subject); {
-	case row.GetSource() != id.Source, id.Secret == "" && id.Issued != row.GetCreated().GetIndex():
+	row := a.Account(id.Subject)
+	isCurrent := id.Secret != "" || id.Issued == LoginGeneration(row)
+	switch {
+	case row.GetSource() != id.Source, !isCurrent && id.Issued != row.GetCreated().GetIndex():
 		return unauthenticated("the account of %s that this token was issued for no longer exists", id.Subject)
+	case !isCurrent && id.Method != "": // the creator of a mirror or webhook has no method, and outlasts the logins
+		return credentialsChanged(id.Subject)
 	case row.GetAbsent():
 		return unauthenticated("%s is no longer in the directory", id.Subject)
 	default:
 		id.Groups = row.GetGroups()
 		return nil
+	}
+}
+
+// LoginGeneration returns the Identity.Issued of the valid logins of an account, which may be nil.
+func LoginGeneration(a *metav1.Account) uint64 {
+	return max(a.GetCreated().GetIndex(), a.GetGeneration())
+}
+
+// endExternalLogins invalidates the registry tokens and cached passwords of an account. It does nothing for other subjects.
+func (t accounts) endExternalLogins(subject string) {
+	if row := t.tx.account(subject); row != nil && t.tracksNames() {
+		row.Generation = max(LoginGeneration(row)+1, t.tx.index)
+		t.tx.put(nameKey(nil, rangeAccount, subject), row)
 	}
 }
 
@@ -138,7 +155,7 @@ func (t accounts) noteAccount(c *metav1.NoteAccount) (*metav1.Result, error) {
 		Changed: t.tx.stamp(),
 	}
 	if IsSameUser(old, row) {
-		row.Created, row.LastUsed = old.GetCreated(), old.GetLastUsed()
+		row.Created, row.LastUsed, row.Generation = old.GetCreated(), old.GetLastUsed(), old.GetGeneration()
 	} else if err := t.takeName(subject, old, row); err != nil {
 		return nil, err
 	}
@@ -170,7 +187,10 @@ func IsSameUser(old, next *metav1.Account) bool {
 // depends, because its admins choose the names. An OIDC issuer may not, because users may be able to choose their own.
 func (t accounts) takeName(subject string, old, next *metav1.Account) error {
 	withinLDAP := old.GetSource() == policy.SourceLDAP && next.GetSource() == policy.SourceLDAP
-	switch {
+	switch moved := t.tx.access().movedTo(next); {
+	case moved != "":
+		return unauthenticated("this login by %s has ended, because an admin has moved its user to %s: "+
+			"use that user's login, or ask an admin to run `pontoon user move`", next.GetSource(), moved)
 	case old == nil:
 		return t.tx.access().checkFormerName(subject, next)
 	case withinLDAP && !t.tx.access().NameReserved(subject, t.tx.wall):

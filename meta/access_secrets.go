@@ -288,6 +288,7 @@ func (t accounts) revokeSecret(c *metav1.RevokeSecret) (*metav1.Result, error) {
 	sessions(t).endAll(c.GetSubject())
 	revoked := t.revoke(secrets...)
 	localUsers(t).revokeLogins(c.GetSubject())
+	t.endExternalLogins(c.GetSubject())
 	return countResult(jobs+revoked, false), nil
 }
 
@@ -320,6 +321,7 @@ func (t accounts) disableSubject(c *metav1.DisableSubject) (*metav1.Result, erro
 		return nil, nil
 	}
 	if !c.GetDisabled() {
+		t.endExternalLogins(subject) // only now, to include passwords that were cached while the user was disabled
 		t.tx.del(nameKey(nil, rangeDisabled, subject))
 		t.tx.event(&metav1.Event{Action: metav1.Action_ACTION_ENABLE_SUBJECT, Subject: subject})
 		return nil, nil
@@ -364,6 +366,10 @@ func (t accounts) notePassword(c *metav1.NotePassword) (*metav1.Result, error) {
 	if t.tx.access().IgnoresHtpasswd(subject) {
 		return nil, credentialsChanged(subject)
 	}
+	if c.Removed != nil {
+		t.noteLineRemoval(c)
+		return nil, nil
+	}
 	row := &metav1.Secret{Created: t.tx.stamp(), LastUsed: t.tx.wall}
 	if !t.tx.read(secretKey(nil, subject, c.GetId()), row) {
 		lines := slices.DeleteFunc(t.secretsOf(subject), func(s SecretItem) bool { return !s.Password() })
@@ -376,6 +382,21 @@ func (t accounts) notePassword(c *metav1.NotePassword) (*metav1.Result, error) {
 		t.tx.put(secretKey(nil, subject, c.GetId()), row)
 	}
 	return nil, nil
+}
+
+// noteLineRemoval ties the personal tokens of a user to a removed htpasswd line, or releases them when that line returns.
+func (t accounts) noteLineRemoval(c *metav1.NotePassword) {
+	for _, s := range t.secretsOf(c.GetSubject()) {
+		switch {
+		case c.GetRemoved() && !s.Password() && s.GetSource() == "" && s.GetRemovedLine() == "":
+			s.RemovedLine, s.Nodes = c.GetId(), []string{t.tx.env.GetNodeId()}
+		case !c.GetRemoved() && s.GetRemovedLine() == c.GetId():
+			s.RemovedLine, s.Nodes = "", nil
+		default:
+			continue
+		}
+		t.tx.put(secretKey(nil, s.Subject, s.ID), s.Secret)
+	}
 }
 
 func (t accounts) noteUses(c *metav1.NoteUses) (*metav1.Result, error) {

@@ -215,6 +215,8 @@ func (a Access) accountObstacle(subject string, old *metav1.Credential, given *m
 	case holder == subject:
 	case holder != "" || a.Account(subject) != nil || a.r.user(subject) != nil || a.RenamedTo(subject) != "":
 		return subject + " belongs to another user, and an import never takes over an account"
+	case a.movedTo(given) != "":
+		return subject + " was moved to another login in this registry"
 	case old != nil:
 		return subject + " was deleted in this registry"
 	}
@@ -229,5 +231,6 @@ func (a Access) AcceptsPlaceholder(note *metav1.NoteAccount) bool {
 		return false
 	}
 	holder, _ := a.Holder(note.GetAccount()) // the error is kept in rows.err
-	return holder == "" && a.Account(subject) == nil && a.r.user(subject) == nil && len(a.r.namePeriods(subject)) == 0
+	isNewID := holder == "" && a.movedTo(note.GetAccount()) == ""
+	return isNewID && a.Account(subject) == nil && a.r.user(subject) == nil && len(a.r.namePeriods(subject)) == 0
 }

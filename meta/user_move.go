@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"slices"
+	"strings"
 
 	"google.golang.org/protobuf/proto"
 
@@ -95,6 +96,9 @@ func (t accounts) moveLogin(m *metav1.UserMove) error {
 			credentials(t).followRename(from, to)
 		}
 		t.dropAccount(from)
+		if account.GetId() != "" && !IsSameUser(account, given) {
+			t.tx.put(movedIDKey(account), &metav1.Stamp{Actor: from, Index: t.tx.index})
+		}
 	}
 	sessions(t).endAll(from)
 	for _, s := range t.secretsOf(from) {
@@ -113,6 +117,27 @@ func (t accounts) moveLogin(m *metav1.UserMove) error {
 	row.Created, row.Changed = t.tx.stamp(), t.tx.stamp()
 	t.tx.put(nameKey(nil, rangeAccount, to), row)
 	return t.claimID(to, given)
+}
+
+// movedIDKey returns the key of a Stamp with the name of the user whom a move has separated from an ID. No source has a space.
+func movedIDKey(a *metav1.Account) []byte {
+	return externalIDKey(&metav1.Account{Source: "moved " + a.GetSource(), Id: a.GetId()})
+}
+
+// movedTo returns the user who had an account's ID until a move, or "" if the ID may log in. Deleting that user frees the ID, unless
+// the name is disabled. A later entry can have the same DN, so freeing the former name frees such an ID too.
+func (a Access) movedTo(account *metav1.Account) string {
+	move := &metav1.Stamp{}
+	if holder, _ := a.Holder(account); holder != "" || !a.r.read(movedIDKey(account), move) { // the error is kept in rows.err
+		return ""
+	}
+	_, nameFreed := a.FormerUser(move.GetActor())
+	subject, deleted := a.r.followUser(move.GetActor(), move.GetIndex())
+	userGone := (deleted || !a.hasUser(subject)) && !a.IsDisabled(subject)
+	if userGone || (nameFreed && strings.HasPrefix(account.GetId(), DNPrefix)) {
+		return ""
+	}
+	return subject
 }
 
 // createMoved creates the local user of a move. row is the local user of the former name, or nil.

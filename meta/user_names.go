@@ -101,6 +101,12 @@ func (a Access) ActorNow(stamp *metav1.Stamp) string {
 	return subject
 }
 
+// ActorDeleted reports whether a stamp's actor is a user who was deleted since.
+func (a Access) ActorDeleted(stamp *metav1.Stamp) bool {
+	_, deleted := a.r.followUser(stamp.GetActor(), stamp.GetIndex())
+	return deleted
+}
+
 // hasUser reports whether a name has an account or a local user.
 func (a Access) hasUser(subject string) bool {
 	return a.Account(subject) != nil || a.User(subject) != nil

@@ -22,6 +22,8 @@ import (
 type accessService struct {
 	ledger meta.Ledger
 	logins func() loginMethods
+	// identities is Config.Identities.
+	identities Identities
 	// noRules and noDelete are Config.NoRules and Config.NoDelete.
 	noRules  error
 	noDelete bool
@@ -36,7 +38,7 @@ type accessService struct {
 func newAccessService(c Config) *accessService {
 	return &accessService{
 		ledger: c.Ledger, logins: c.loginMethods, noRules: c.NoRules, noDelete: c.NoDelete, readOnly: c.ReadOnly != nil,
-		editLock: semaphore.NewWeighted(1), reviewTimeout: 5 * time.Second,
+		editLock: semaphore.NewWeighted(1), reviewTimeout: 5 * time.Second, identities: c.Identities,
 	}
 }
 

@@ -26,8 +26,8 @@ type accounts struct {
 	secrets map[string]subjectSecrets
 	// now is in Unix nanoseconds.
 	now int64
-	// authors caches the author of each policy revision that was looked up.
-	authors map[uint64]string
+	// revisions caches the results of trustRevision.
+	revisions map[uint64]*metav1.Policy
 }
 
 type subjectSecrets struct {
@@ -39,7 +39,8 @@ type subjectSecrets struct {
 
 func readAccounts(state meta.Access, users func() loginMethods) (a accounts, err error) {
 	a = accounts{
-		state: state, rules: state.Rules(), now: time.Now().UnixNano(), secrets: map[string]subjectSecrets{}, authors: map[uint64]string{},
+		state: state, rules: state.Rules(), now: time.Now().UnixNano(), secrets: map[string]subjectSecrets{},
+		revisions: map[uint64]*metav1.Policy{},
 	}
 	if users != nil {
 		a.loginMethods = users()
@@ -151,7 +152,7 @@ func (a accounts) describeSecrets(subject string) (out []*adminv1.Secret) {
 			state, warnOfExpiry = "revoked", false
 		case s.Ended(a.now):
 			state, warnOfExpiry = "expired", false
-		case s.GetSource() != "" && a.state.Account(subject).GetAbsent():
+		case s.GetSource() != "" && a.state.Account(subject).GetAbsent(), s.GetRemovedLine() != "":
 			state, warnOfExpiry = "suspended", false
 		case a.rules.Robot(subject) != nil && s.ID != live[len(live)-1].ID:
 			state, warnOfExpiry = "replaced", s.GetLastUsed() > live[len(live)-1].GetCreated().GetWallTime()+int64(lastUseDelay)

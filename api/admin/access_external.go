@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/pontoon-registry/pontoon/meta"
 	"github.com/pontoon-registry/pontoon/meta/policy"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
@@ -90,13 +92,38 @@ func (a accounts) trustAuthors(robot *metav1.Robot) (names []string) {
 		if since > a.rules.Policy().GetRevision() {
 			continue
 		}
-		if a.authors[since] == "" {
-			then, _ := a.state.Policy(since) // the revision may be gone, and the View retains a storage error
-			a.authors[since] = cmp.Or(a.state.ActorNow(then.GetApplied()), fmt.Sprint("revision ", since))
-		}
-		names = append(names, a.authors[since])
+		names = append(names, cmp.Or(a.state.ActorNow(a.trustRevision(since).GetApplied()), fmt.Sprint("revision ", since)))
 	}
 	return names
+}
+
+// trustRevision returns the stamp of a policy revision, and its robots that have mappings. Both are nil if the revision is gone.
+func (a accounts) trustRevision(revision uint64) *metav1.Policy {
+	if a.revisions[revision] == nil {
+		p, _ := a.state.Policy(revision) // the View retains a storage error
+		robots := filter(p.GetRobots(), func(r *metav1.Robot) bool { return len(r.GetTrust()) > 0 })
+		a.revisions[revision] = &metav1.Policy{Applied: p.GetApplied(), Robots: robots}
+	}
+	return a.revisions[revision]
+}
+
+// trustChanges returns the change that added a mapping, and then those that added the mappings that it has replaced. A change is
+// nil if its revision is gone.
+func (a accounts) trustChanges(robot string, t *metav1.Trust) (changes []*metav1.Stamp) {
+	revisions := []uint64{t.GetSince()}
+	for i := 0; i < len(revisions); i++ {
+		then := a.trustRevision(revisions[i])
+		changes = append(changes, then.GetApplied())
+		before, _ := findByName(a.trustRevision(revisions[i]-1).GetRobots(), robot)
+		after, _ := findByName(then.GetRobots(), robot)
+		for _, old := range before.GetTrust() {
+			kept := slices.ContainsFunc(after.GetTrust(), func(t *metav1.Trust) bool { return proto.Equal(t, old) })
+			if !kept && !slices.Contains(revisions, old.GetSince()) {
+				revisions = append(revisions, old.GetSince())
+			}
+		}
+	}
+	return changes
 }
 
 // addExternalMembers adds external users to members, for each group and login source in principals. It returns the groups

@@ -27,10 +27,16 @@ func (s offboardingService) Offboard(ctx context.Context, req *adminv1.OffboardR
 		return nil, err
 	}
 	out := &adminv1.OffboardResponse{}
+	subject := req.GetSubject()
+	if req.GetAction() == adminv1.OffboardAction_OFFBOARD_ACTION_DISABLE {
+		if subject, out.Warnings, err = s.findRenamed(ctx, subject); err != nil {
+			return nil, err
+		}
+	}
 	var commands []*metav1.Command
 	err = viewAsCaller(ctx, s.ledger, scope, func(v callerView) (err error) {
 		o := &offboarding{req: req, out: out, envelope: envelope(ctx)}
-		o.departure = departure{callerView: v, logins: s.logins(), subject: req.GetSubject(), project: req.GetProject()}
+		o.departure = departure{callerView: v, logins: s.logins(), subject: subject, project: req.GetProject()}
 		if o.known, err = readAccounts(v.Access(), s.logins); err != nil {
 			return err
 		}

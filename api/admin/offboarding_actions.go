@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"context"
 	"slices"
 	"strings"
 
@@ -63,10 +64,37 @@ func (o *offboarding) endUser(action func() ([]*metav1.Command, error)) ([]*meta
 		return nil, err
 	}
 	o.warn(o.known.soleAdminWarnings(o.subject)...)
+	o.warn(o.known.unattributedTrustWarnings()...)
 	next, err := readAccounts(o.after, nil)
 	o.out.EndedTokens = int32(len(o.known.validSecrets(o.subject)) - len(next.validSecrets(o.subject)))
 	o.out.EndedSessions = int32(len(o.known.validSessions(o.subject)) - len(next.validSessions(o.subject)))
 	return commands, err
+}
+
+// findRenamed returns the former name of an LDAP user who has not logged in since a rename, and otherwise subject. No view is open
+// while it waits for the directory.
+func (s offboardingService) findRenamed(ctx context.Context, subject string) (_ string, warnings []string, err error) {
+	isUnknown := false
+	err = s.viewAccounts(ctx, policy.Everything, func(_ callerView, known accounts) error {
+		isUnknown = slices.Contains(known.sources, policy.SourceLDAP) && known.isUnknownUser(subject)
+		return nil
+	})
+	if err != nil || !isUnknown || s.identities == nil {
+		return subject, nil, err
+	}
+	entry, lookupErr := s.identities.DirectoryAccount(ctx, strings.TrimPrefix(subject, policy.KindUser))
+	err = s.viewAccounts(ctx, policy.Everything, func(_ callerView, known accounts) error {
+		holder, err := known.state.Holder(entry)
+		gone := filter(known.state.Accounts(), func(s string) bool { return known.externalAccount(s).GetAbsent() && !known.isDisabled(s) })
+		if known.externalAccount(holder) != nil {
+			warnings = []string{"this applies to " + holder + ", which is the registry's name for the directory entry of " + subject}
+			subject = holder
+		} else if lookupErr != nil && len(gone) > 0 {
+			warnings = []string{"if " + subject + " was renamed, disable the former name too; these are gone from ldap: " + joinFirst(gone)}
+		}
+		return err
+	})
+	return subject, warnings, err
 }
 
 func (o *offboarding) disable() ([]*metav1.Command, error) {
@@ -122,7 +150,22 @@ func (o *offboarding) delete() ([]*metav1.Command, error) {
 	if roles != "" {
 		o.warn("entries that lose " + user + " (remove the name from your files too, or the next apply adds it again): " + roles)
 	}
-	return []*metav1.Command{deletion, removeRoles}, nil
+	return append([]*metav1.Command{deletion, removeRoles}, o.keepDisabled()...), nil
+}
+
+// keepDisabled returns the command that disables the name of a deleted local user again, if the person could otherwise log in
+// through an identity provider.
+func (o *offboarding) keepDisabled() []*metav1.Command {
+	if o.Access().User(o.subject) == nil || !o.known.isDisabled(o.subject) {
+		return nil
+	}
+	mayBeOIDC := len(o.logins.sources) > 0 && strings.Contains(o.subject, "@")
+	if !mayBeOIDC && !slices.Contains(o.logins.sources, policy.SourceLDAP) {
+		o.warn("the name " + o.subject + " is no longer disabled after the deletion")
+		return nil
+	}
+	o.warn("the name " + o.subject + " stays disabled until you run `pontoon user enable NAME`")
+	return []*metav1.Command{disabling(o.subject, true)}
 }
 
 // entriesNaming describes the projects, groups, rules and protections that name a user.

@@ -3,7 +3,6 @@ package admin
 import (
 	"cmp"
 	"context"
-	"math"
 	"slices"
 	"strings"
 	"time"
@@ -46,6 +45,8 @@ type departure struct {
 	project string
 	// after is the state after the change of the subject.
 	after meta.Access
+	// held has the credentials of each robot that the subject may have used. dependents sets it.
+	held map[string][]*metav1.Secret
 }
 
 // leaves reports whether a subject is the one that leaves, or is an admin of the project only through the group that leaves.
@@ -59,6 +60,7 @@ func (d departure) leaves(subject string) bool {
 
 // dependents returns the mirrors and webhooks in their state after the change, followed by the credentials.
 func (d departure) dependents() (out []dependent, err error) {
+	d.held = map[string][]*metav1.Secret{}
 	credentials, err := d.robotCredentials()
 	if err != nil {
 		return nil, err
@@ -82,50 +84,19 @@ func (d departure) dependents() (out []dependent, err error) {
 	return slices.Concat(out, credentials, remotes, users), cmp.Or(err, remotesErr, usersErr)
 }
 
-// robotCredentials returns the valid secrets and the mappings of robots that the subject created or is responsible for.
-func (d departure) robotCredentials() (out []dependent, err error) {
-	known, err := readAccounts(d.Access(), nil)
-	add := func(robot, kind, detail, owner string, admins []string, trust *metav1.Trust) {
-		within := newReviewScope([]string{policy.ProjectPattern(d.project)})
-		if !d.maySeeSecrets(robot) || (d.project != "" && !within.overlaps(d.rules().Reach(robot))) {
-			return
-		}
-		if d.project != "" && policy.OnlyProject(d.rules().Owner(robot)) != d.project {
-			admins = nil
-		}
-		name := strings.TrimPrefix(robot, policy.KindRobot)
-		shown := &adminv1.Dependent{Kind: kind, Name: name, Detail: detail, Owner: owner, State: dependentActive}
-		out = append(out, dependent{Dependent: shown, admins: admins, trust: trust})
-	}
-	for _, robot := range known.secretOwners(policy.KindRobot, "", math.MaxInt) {
-		for _, s := range known.validSecrets(robot) {
-			creator := d.Access().ActorNow(s.GetCreated())
-			if d.rules().Robot(robot) != nil && (d.leaves(creator) || d.leaves(s.GetSuccessor())) {
-				add(robot, dependentSecret, s.ID, cmp.Or(s.GetSuccessor(), creator), d.rules().Owner(robot), nil)
-			}
-		}
-	}
-	for _, row := range d.rules().Policy().GetRobots() {
-		robot := policy.KindRobot + row.GetName()
-		for i, author := range known.trustAuthors(row) {
-			if d.leaves(author) && !row.GetRetired() {
-				add(robot, dependentTrust, formatTrust(row.GetTrust()[i]), author, d.rules().Reach(robot), row.GetTrust()[i])
-			}
-		}
-	}
-	return out, err
-}
-
 // remoteCredentials returns the remotes with a login that the subject supplied.
 func (d departure) remoteCredentials() (out []dependent, err error) {
 	all, err := d.Remotes()
 	for _, r := range all {
-		name, author := r.GetName(), d.leavingActor(meta.RemoteIssuers(r)...)
+		name, author := r.GetName(), d.involvedActor(meta.RemoteIssuers(r)...)
 		inScope := d.project == "" || policy.InProject(d.project, name)
 		if author != "" && inScope && d.rights.Allows(policy.Review, meta.RemoteOwners(name)) {
 			shown := &adminv1.Dependent{Kind: dependentRemote, Name: name, Detail: r.GetUrl(), Owner: author, State: dependentActive}
 			revoked := meta.RevokeRemoteLogin(r, func(issuer *metav1.Stamp) bool { return d.leavingActor(issuer) != "" })
-			out = append(out, dependent{Dependent: shown, admins: []string{meta.RemoteOwners(name)}, revokedRemote: revoked})
+			out = append(out, dependent{Dependent: shown, revokedRemote: revoked})
+			if d.leaves(author) {
+				out[len(out)-1].admins = []string{meta.RemoteOwners(name)}
+			}
 		}
 	}
 	return out, err
@@ -139,7 +110,7 @@ func (d departure) userCredentials() (out []dependent, err error) {
 	}
 	access, now := d.Access(), time.Now().UnixNano()
 	err = access.EachUser(func(subject string, u *metav1.User) bool {
-		issuer := d.leavingActor(u.GetIssued(), u.GetCreated())
+		issuer := d.involvedActor(u.GetIssued(), u.GetCreated())
 		if issuer == "" || subject == d.subject {
 			return true
 		}
@@ -162,7 +133,8 @@ func (d departure) userCredentials() (out []dependent, err error) {
 // leavingActor returns the first actor of the changes that leaves, or "" if none does.
 func (d departure) leavingActor(changes ...*metav1.Stamp) string {
 	for _, change := range changes {
-		if actor := d.Access().ActorNow(change); d.leaves(actor) {
+		actor := d.Access().ActorNow(change) // ActorNow does not know the new users of the htpasswd file
+		if d.leaves(actor) && (!d.Access().ActorDeleted(change) || !d.logins.inHtpasswd(actor)) {
 			return actor
 		}
 	}

@@ -89,7 +89,7 @@ func (s projectService) changeMember(ctx context.Context, c *metav1.SetProjectMe
 		if !c.GetForce() && known.losesLastAdmin(v.rules(), rules, name) {
 			return meta.LastAdminError(name, c.GetSubject())
 		}
-		lost, err := departure{v, s.logins(), c.GetSubject(), name, after.Access()}.demotionWarnings()
+		lost, err := departure{v, s.logins(), c.GetSubject(), name, after.Access(), nil}.demotionWarnings()
 		holders, holdersErr := v.secretHolderWarnings(name, c.GetSubject())
 		warnings = slices.Concat(lost, holders, known.memberWarnings(v.rules(), c.GetSubject()), s.exposureWarnings(v, name))
 		return cmp.Or(err, holdersErr)

@@ -36,7 +36,7 @@ func newServices(c Config) []service {
 		serve(adminv1connect.NewDoctorServiceHandler)(cmp.Or[Doctor](c.Doctor, adminv1connect.UnimplementedDoctorServiceHandler{})),
 		serve(adminv1connect.NewFeedServiceHandler)(newFeedService(c, history.throttleIfLong)),
 		serve(adminv1connect.NewHistoryServiceHandler)(history),
-		serve(adminv1connect.NewIdentityServiceHandler)(identityService{newAccessService(c), c.Identities}),
+		serve(adminv1connect.NewIdentityServiceHandler)(identityService{newAccessService(c)}),
 		serve(adminv1connect.NewJoinTokenServiceHandler)(joinTokenService{c.Ledger, c.NewJoinToken}),
 		serve(adminv1connect.NewLockServiceHandler)(&lockService{c.Ledger}),
 		serve(adminv1connect.NewMemberServiceHandler)(&memberService{c.Members, c.Membership, c.Ledger}),

@@ -17,6 +17,8 @@ import (
 type Identities interface {
 	// DirectoryAccount returns the account that the LDAP directory has for a name now, or KIND_UNKNOWN.
 	DirectoryAccount(ctx context.Context, name string) (*metav1.Account, error)
+	// CheckProviderName returns KIND_INVALID if no user of an OIDC issuer can have a name.
+	CheckProviderName(source, name string) error
 	// PrepareLocalMove completes a move whose result is a local user. user is the local user of the former name, or nil.
 	PrepareLocalMove(ctx context.Context, m *metav1.UserMove, user *metav1.User) error
 }
@@ -25,10 +27,7 @@ type Identities interface {
 const outcomeChanged, outcomeUnchanged, outcomeSkipped = "changed", "unchanged", "skipped"
 
 // identityService implements IdentityService.
-type identityService struct {
-	*accessService
-	identities Identities
-}
+type identityService struct{ *accessService }
 
 // view is like viewAccounts, but also fails if the node has no logins or the cluster version is too old.
 func (s identityService) view(ctx context.Context, fn func(callerView, accounts) error) error {

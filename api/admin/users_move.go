@@ -35,8 +35,9 @@ func (s identityService) MoveUsers(ctx context.Context, req *adminv1.MoveUsersRe
 	var all []*plannedMove
 	err := s.view(ctx, func(v callerView, known accounts) error {
 		selected, err := known.selectMoves(req)
+		accountNames := known.state.Accounts()
 		for _, m := range selected {
-			all = append(all, known.classifyMove(m, req, v.id.Subject))
+			all = append(all, known.classifyMove(m, req, v.id.Subject, accountNames))
 		}
 		return err
 	})
@@ -96,7 +97,7 @@ func (a accounts) selectMoves(req *adminv1.MoveUsersRequest) (moves []*metav1.Us
 }
 
 // classifyMove reads the state of both names. It sets the outcome unless the user is to be moved.
-func (a accounts) classifyMove(m *metav1.UserMove, req *adminv1.MoveUsersRequest, caller string) *plannedMove {
+func (a accounts) classifyMove(m *metav1.UserMove, req *adminv1.MoveUsersRequest, caller string, accountNames []string) *plannedMove {
 	from, to := m.GetSubject(), m.GetNewSubject()
 	outcome := &adminv1.UserOutcome{Name: strings.TrimPrefix(from, policy.KindUser), NewName: strings.TrimPrefix(to, policy.KindUser)}
 	p := &plannedMove{UserOutcome: outcome, move: m, from: a.sourceOf(from), account: a.externalAccount(from), local: a.state.User(from)}
@@ -107,6 +108,10 @@ func (a accounts) classifyMove(m *metav1.UserMove, req *adminv1.MoveUsersRequest
 	p.to = cmp.Or(req.GetSource(), taken, p.from)
 	m.InHtpasswd, m.Merge = p.from == sourceHtpasswd, taken != ""
 	latest, _ := a.state.FormerUser(from)
+	otherCase := ""
+	if p.to != policy.SourceLDAP && slices.Contains(a.sources, p.to) { // an issuer cannot be asked for its spelling
+		otherCase = caseHintAmong(filter(accountNames, func(s string) bool { return s != from && strings.EqualFold(s, to) }), to)
+	}
 	movedBefore := p.from == "" && from != to && latest == to
 	switch {
 	case from == to && p.from != "" && p.from == p.to, movedBefore && !a.rules.Names(from):
@@ -120,6 +125,8 @@ func (a accounts) classifyMove(m *metav1.UserMove, req *adminv1.MoveUsersRequest
 	case m.GetMerge() && !req.GetMerge() && !movedBefore:
 		p.Detail = "the new name already has a user: if that is the same person, merge them"
 	case m.GetMerge():
+	case otherCase != "":
+		p.Detail = otherCase + ": if that is the same person, merge them"
 	case p.from == sourceHtpasswd && (p.to == sourceLocal || p.to == sourceHtpasswd):
 		p.Detail = "is in the htpasswd file: run `pontoon user import` first, which keeps the password"
 	case p.to == "" && from == to:
@@ -176,10 +183,13 @@ func (s identityService) prepareLogin(ctx context.Context, p *plannedMove) (note
 	case p.to == policy.SourceLDAP:
 		m.Account, err = s.identities.DirectoryAccount(ctx, p.GetNewName())
 	case p.to == p.from:
-		m.Account = p.account
+		m.Account, err = p.account, s.identities.CheckProviderName(p.to, p.GetNewName())
 	default:
 		note = fmt.Sprintf(", for the next person who logs in there with the name within %d days", meta.AwaitLoginDays)
-		m.Account = &metav1.Account{Source: p.to}
+		m.Account, err = &metav1.Account{Source: p.to}, s.identities.CheckProviderName(p.to, p.GetNewName())
+	}
+	if p.local.GetTotp() != nil && !p.move.GetLocal() {
+		note += "; the second factor is removed"
 	}
 	return note, err
 }

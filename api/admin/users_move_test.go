@@ -2,6 +2,7 @@ package admin
 
 import (
 	"context"
+	"strings"
 	"testing"
 
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
@@ -44,4 +45,18 @@ func TestMoveNamesTheEditsAndLostRules(t *testing.T) {
 	}
 	f.want("root", "MoveUsers", move+"}", "'changed'")
 	f.wantAccess("user:ann", "push", "web/app", notAllowed)
+}
+
+func (listedDirectory) CheckProviderName(_, name string) error {
+	if !strings.Contains(name, "@") {
+		return invalid(metav1.Noun_NOUN_SECRET, "expected an address")
+	}
+	return nil
+}
+
+func TestMoveSkipsNamesThatTheProviderDoesNotSend(t *testing.T) {
+	f, _ := newIdentityFixture(t)
+	f.mustLogIn("Dev@corp", "corp", "1")
+	f.want("root", "MoveUsers", "{'users':[{'name':'dev','newName':'dev@corp'}],'source':'corp'}", "skipped", "there is user:Dev@corp")
+	f.want("root", "MoveUsers", "{'allFrom':'htpasswd','source':'corp'}", "expected an address", "!changed")
 }

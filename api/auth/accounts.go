@@ -60,7 +60,8 @@ func (a *Authenticator) checkAccount(name string, account *metav1.Account) error
 	}
 	return a.viewLocal(func(v *meta.View) error {
 		return cmp.Or(a.checkSource(v.Access(), name, account.GetSource()), a.checkRename(v.Access(), account),
-			checkExternalLoginsSupported(v.Access()), checkNotPreDisabled(v.Access(), policy.KindUser+name))
+			checkExternalLoginsSupported(v.Access()), checkNotPreDisabled(v.Access(), policy.KindUser+name),
+			checkNotAwaited(v.Access(), policy.KindUser+name, account.GetSource()))
 	})
 }
 
@@ -91,6 +92,36 @@ func checkNotPreDisabled(access meta.Access, subject string) error {
 	return err
 }
 
+// checkNotAwaited rejects a first OIDC login that an account awaits under a name in another case. A second account would escape
+// the offboarding of that user. An admin decides, because a provider may give such names to different people.
+func checkNotAwaited(access meta.Access, subject, source string) error {
+	if source == policy.SourceLDAP || access.Account(subject) != nil {
+		return nil
+	}
+	for _, other := range access.Accounts() {
+		if strings.EqualFold(other, subject) && access.Account(other).GetId() == "" {
+			return unauthenticated("%s spells your name %s, but your login is expected as %s: "+
+				"ask an admin to correct that name with `pontoon user move NAME NEW-NAME`", source, subject, other)
+		}
+	}
+	return nil
+}
+
+// CheckProviderName returns KIND_INVALID if no user of an OIDC issuer can have a name.
+func (a *Authenticator) CheckProviderName(source, name string) error {
+	at := strings.LastIndexByte(name, '@')
+	for _, p := range a.providers() {
+		switch {
+		case p.Name != source:
+		case p.SuffixesNames && !strings.HasSuffix(name, "@"+source):
+			return badRequest("the names of %s end with @%[1]s: give such a name as the new name", source)
+		case !p.SuffixesNames && (at < 1 || !strings.Contains(name[at:], ".")):
+			return badRequest("the names of %s are e-mail addresses: give the address as the new name", source)
+		}
+	}
+	return nil
+}
+
 // keepFormerID keeps the ID that an account had before its issuer's URL changed, and with it the account's name, tokens
 // and disabled state.
 func (a *Authenticator) keepFormerID(account *metav1.Account, former []string) error {
@@ -117,14 +148,14 @@ func checkExternalLoginsSupported(access meta.Access) error {
 // findAccount binds an LDAP or OIDC login to the subject's account. It fails unless that account has the provider ID of
 // the verified person. It does nothing for other logins.
 func (l *login) findAccount(access meta.Access) error {
-	if l.personID == "" {
+	if l.personID == "" || l.Unrecorded {
 		return nil
 	}
 	row := access.Account(l.Subject)
 	if row.GetId() != l.personID {
 		return unauthenticated("the account of %s has just ended: log in again in a minute", l.Subject)
 	}
-	l.Issued, l.row = row.GetCreated().GetIndex(), &metav1.Secret{LastUsed: row.GetLastUsed()}
+	l.Issued, l.row = meta.LoginGeneration(row), &metav1.Secret{LastUsed: row.GetLastUsed()}
 	return nil
 }
 

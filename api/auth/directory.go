@@ -6,6 +6,7 @@ import (
 	"errors"
 	"net/http"
 	"regexp"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"unicode"
@@ -33,7 +34,7 @@ type directory struct {
 	flight singleflight.Group
 	// valid and invalid cache login results. Use does not extend them beyond Config.Remember, because the directory does
 	// not announce password changes.
-	valid      *ttlCache[Person]
+	valid      *ttlCache[boundPerson]
 	invalid    *ttlCache[struct{}]
 	recheckErr atomic.Pointer[error]
 	// accepted maps credentials that the directory accepted recently to their entry's ID. It never authenticates a login.
@@ -41,11 +42,22 @@ type directory struct {
 	// unshared counts failed binds while the replicated count cannot be used. absent counts failed logins of names that
 	// have no LDAP entry.
 	unshared, absent *localFailures
+	// held has the subjects whose loss of access the last recheck did not apply. Only Recheck uses it.
+	held []string
+}
+
+// boundPerson is the result of a successful bind.
+type boundPerson struct {
+	Person
+	// generation is that of the account at the time of the bind.
+	generation uint64
+	// unrecorded is Identity.Unrecorded. Groups is set only if it is true.
+	unrecorded bool
 }
 
 func (d *directory) open(c Config) {
 	d.queue = newVerifyQueue(2*maxBinds, c.Wait)
-	d.valid = newTTLCache[Person](c.Remember, maxCached)
+	d.valid = newTTLCache[boundPerson](c.Remember, maxCached)
 	d.invalid = newTTLCache[struct{}](c.Remember, maxCached)
 	d.accepted, d.unshared, d.absent = newTTLCache[string](acceptedTTL, maxCached), newLocalFailures(), newLocalFailures()
 }
@@ -65,19 +77,20 @@ func (a *Authenticator) byDirectory(r *http.Request, username, password string) 
 	name := cmp.Or(p.Name, username)
 	return &login{personID: p.ID, Identity: policy.Identity{
 		Name: name, Subject: policy.KindUser + name, Method: policy.SourceLDAP, Source: policy.SourceLDAP,
+		Unrecorded: p.unrecorded, Groups: p.Groups,
 	}}, err
 }
 
 // verifyInDirectory verifies a password against the LDAP directory, with the same throttling as for htpasswd.
-func (a *Authenticator) verifyInDirectory(r *http.Request, username, password string) (Person, error) {
+func (a *Authenticator) verifyInDirectory(r *http.Request, username, password string) (boundPerson, error) {
 	d, c := &a.directory, a.users.credential(username, password)
 	if password == "" || !validUser(username) || tokenPattern.MatchString(password) || d.invalid.has(c) {
-		return Person{}, ErrWrongLogin
+		return boundPerson{}, ErrWrongLogin
 	}
 	at, cached := newAttempt(r, a.network(r), foldName(username), c, len(password) >= longPassword), d.valid.has(c)
 	in, err := a.users.throttle.admit(at, cached)
 	if err != nil {
-		return Person{}, err
+		return boundPerson{}, err
 	}
 	p, cached := d.valid.get(c)
 	if !cached || !a.hasAccount(p) {
@@ -86,21 +99,46 @@ func (a *Authenticator) verifyInDirectory(r *http.Request, username, password st
 			return a.bind(context.WithoutCancel(r.Context()), in, bindRequest{username, password, a.network(r), c})
 		})
 		if err != nil {
-			return Person{}, err
+			return boundPerson{}, err
 		}
-		p = found.(Person)
+		p = found.(boundPerson)
 	}
 	a.users.throttle.refund(at)
 	return p, nil
 }
 
 // hasAccount reports whether a cached login still matches its account, which a rename or an admin may have changed.
-func (a *Authenticator) hasAccount(p Person) (has bool) {
+func (a *Authenticator) hasAccount(p boundPerson) (has bool) {
 	_ = a.viewLocal(func(v *meta.View) error { // bind reports an unreadable state
-		has = v.Access().Account(policy.KindUser+p.Name).GetId() == p.ID
+		row := v.Access().Account(policy.KindUser + p.Name)
+		has = (p.unrecorded || row.GetId() == p.ID) && row.GetGeneration() == p.generation
 		return nil
 	})
 	return has
+}
+
+// respells reports whether the entry that was found for a name has that name in another case. If the names differ further, the
+// entry has several names.
+func (p Person) respells(name string) bool { return p.Name != name && strings.EqualFold(p.Name, name) }
+
+// knownName returns the name of a person's account while the entry still has it, so that an additional name is no rename.
+func (a *Authenticator) knownName(ctx context.Context, p Person) (string, error) {
+	var holder string
+	err := a.viewLocal(func(v *meta.View) (err error) {
+		holder, err = v.Access().Holder(accountOf(policy.SourceLDAP, p))
+		return err
+	})
+	name := strings.TrimPrefix(holder, policy.KindUser)
+	if name == "" || strings.EqualFold(name, p.Name) {
+		return p.Name, err
+	}
+	switch found, err := a.cfg.Elsewhere.Directory.Lookup(ctx, name); {
+	case errors.Is(err, ErrUnavailable):
+		return p.Name, providerError(err)
+	case err == nil && found.ID == p.ID:
+		return name, nil
+	}
+	return p.Name, nil
 }
 
 // DirectoryAccount returns the account that the LDAP directory has for a name now. The error is KIND_UNKNOWN if no entry has exactly
@@ -112,16 +150,16 @@ func (a *Authenticator) DirectoryAccount(ctx context.Context, name string) (*met
 		return nil, providerError(err)
 	case err != nil:
 		return nil, meta.Refuse(metav1.Kind_KIND_UNKNOWN, metav1.Noun_NOUN_SECRET, "%v", err)
-	case p.Name != name:
+	case p.respells(name):
 		return nil, meta.Refuse(metav1.Kind_KIND_UNKNOWN, metav1.Noun_NOUN_SECRET, "the directory spells the name %s", p.Name)
 	}
 	return accountOf(policy.SourceLDAP, p), nil
 }
 
 // bind authenticates against the LDAP directory and records account changes in the metadata.
-func (a *Authenticator) bind(ctx context.Context, in lane, req bindRequest) (p Person, err error) {
+func (a *Authenticator) bind(ctx context.Context, in lane, req bindRequest) (p boundPerson, err error) {
 	_, busy := a.directory.queue.run(in, func() bool {
-		p, err = a.limitedLogin(ctx, req)
+		p.Person, err = a.limitedLogin(ctx, req)
 		return err == nil || errors.Is(err, ErrUnavailable)
 	})
 	switch {
@@ -135,20 +173,28 @@ func (a *Authenticator) bind(ctx context.Context, in lane, req bindRequest) (p P
 		a.directory.invalid.add(req.credential, struct{}{})
 		return p, ErrWrongLogin
 	}
-	note, unchanged := &metav1.NoteAccount{Subject: policy.KindUser + p.Name, Account: accountOf(policy.SourceLDAP, p)}, false
-	err = cmp.Or(a.checkAccount(p.Name, note.GetAccount()), a.viewLocal(func(v *meta.View) error {
+	if p.Name, err = a.knownName(ctx, p.Person); err != nil {
+		return p, err
+	}
+	note, needsWrite := &metav1.NoteAccount{Subject: policy.KindUser + p.Name, Account: accountOf(policy.SourceLDAP, p.Person)}, false
+	command := &metav1.Command{Kind: &metav1.Command_NoteAccount{NoteAccount: note}}
+	err = cmp.Or(a.checkAccount(p.Name, note.GetAccount()), a.viewLocal(func(v *meta.View) (err error) {
 		previous := v.Access().Account(note.GetSubject())
-		if err := checkStableID(previous, p); err != nil {
+		if err := checkStableID(previous, p.Person); err != nil {
 			return providerError(err)
 		}
-		unchanged = meta.SameAccount(previous, note.GetAccount())
-		return nil
+		p.Groups, p.generation, needsWrite = nil, previous.GetGeneration(), !meta.SameAccount(previous, note.GetAccount())
+		if needsWrite && a.cfg.Standby { // accept the logins that the primary site would accept
+			isUnused := func(group string) bool { return !v.Access().Rules().Names(policy.KindGroup + group) }
+			p.unrecorded, p.Groups = true, slices.DeleteFunc(slices.Clone(note.GetAccount().GetGroups()), isUnused)
+			_, err = v.Try(command)
+		}
+		return err
 	}))
-	if err == nil && !unchanged {
-		err = a.propose(ctx, &metav1.Command{Kind: &metav1.Command_NoteAccount{NoteAccount: note}})
+	if err == nil && needsWrite && !p.unrecorded {
+		err = a.propose(ctx, command)
 	}
-	p.Groups = nil
-	if err == nil { // groups are read from the account, so they are not cached
+	if err == nil {
 		a.directory.valid.add(req.credential, p)
 	}
 	return p, err

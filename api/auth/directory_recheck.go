@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -54,14 +55,31 @@ func (a *Authenticator) Rechecked(context.Context) error {
 type recheckRound struct {
 	// losses holds the commands that end an account or remove all its groups. updates holds the other changes.
 	updates, losses []*metav1.Command
-	// present counts the accounts that were not absent before. lost counts those of them that are in losses.
-	present, lost int
+	// present counts the accounts that were not absent before. lost has those of them that are in losses.
+	present int
+	lost    []string
 	// reassigned holds the reserved names that the directory has given to other entries.
 	reassigned []string
 }
 
-// recheck runs one round. If most accounts have disappeared or lost all their groups, it applies none of those changes,
-// because that suggests a wrong filter or an incomplete replica.
+// holdBack drops the losses if they affect most accounts, because that suggests a wrong filter or an incomplete replica. It returns
+// their subjects. earlier is its previous result: if few users have left since, their losses still apply.
+func (r *recheckRound) holdBack(earlier []string) (held []string) {
+	isMost := func(lost, present int) bool { return lost > 1 && 2*lost > present }
+	if !isMost(len(r.lost), r.present) {
+		return nil
+	}
+	held = slices.DeleteFunc(slices.Clone(r.lost), func(subject string) bool { return !slices.Contains(earlier, subject) })
+	if isMost(len(r.lost)-len(held), r.present-len(held)) {
+		held = r.lost
+	}
+	r.losses = slices.DeleteFunc(r.losses, func(c *metav1.Command) bool {
+		return c.GetNoteAccount() == nil || slices.Contains(held, c.GetNoteAccount().GetSubject())
+	})
+	return held
+}
+
+// recheck runs one round.
 func (a *Authenticator) recheck(ctx context.Context) (err error) {
 	var subjects []string
 	if err := a.viewLocal(func(v *meta.View) error { subjects = v.Access().Accounts(); return nil }); err != nil {
@@ -72,12 +90,16 @@ func (a *Authenticator) recheck(ctx context.Context) (err error) {
 		health.Progress(ctx)
 		err = cmp.Or(err, a.recheckAccount(ctx, subjects[i], &round))
 	}
-	if round.lost > 1 && 2*round.lost > round.present {
-		round.losses = nil
+	held := round.holdBack(a.directory.held)
+	if err == nil || len(held) > 0 { // an outage must not reset the list
+		a.directory.held = held
+	}
+	if len(held) > 0 {
 		err = fmt.Errorf("%d of %d accounts are missing from the directory or from all their groups, "+
-			"which suggests a configuration error: "+
+			"which suggests a configuration error, so their tokens still work (including %s): "+
 			"check auth.ldap, run `pontoon user confirm --all-from ldap` if the directory was rebuilt, "+
-			"or run `pontoon user delete` for users who have left", round.lost, round.present)
+			"or run `pontoon user delete NAME --remove-roles` for users who have left",
+			len(held), round.present, strings.Join(held[:min(len(held), maxNamesShown)], ", "))
 	} else if len(round.reassigned) > 0 {
 		err = errors.Join(reassignedError(round.reassigned), err)
 	}
@@ -89,7 +111,46 @@ func (a *Authenticator) recheck(ctx context.Context) (err error) {
 			err = cmp.Or(err, proposeErr)
 		}
 	}
-	return err
+	return cmp.Or(err, a.reserveNamedUsers(ctx))
+}
+
+// reserveNamedUsers creates the accounts of directory users who have a role but have not logged in, so that the role does not pass
+// to a later entry with the name.
+func (a *Authenticator) reserveNamedUsers(ctx context.Context) error {
+	var subjects []string
+	err := a.viewLocal(func(v *meta.View) error {
+		access := v.Access()
+		subjects = slices.DeleteFunc(access.Rules().NamedUsers(), func(subject string) bool {
+			mayBeOIDC := len(a.providers()) > 0 && strings.Contains(subject, "@")
+			return access.Identities() != nil || mayBeOIDC || access.Account(subject) != nil ||
+				a.checkSource(access, strings.TrimPrefix(subject, policy.KindUser), policy.SourceLDAP) != nil
+		})
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	for _, subject := range subjects {
+		health.Progress(ctx)
+		p, err := a.cfg.Elsewhere.Directory.Lookup(ctx, strings.TrimPrefix(subject, policy.KindUser))
+		note := &metav1.NoteAccount{Subject: subject, Account: accountOf(policy.SourceLDAP, p)}
+		if err != nil || policy.KindUser+p.Name != subject || a.checkAccount(p.Name, note.GetAccount()) != nil {
+			continue // the directory's own health check reports an outage
+		}
+		command, holder := &metav1.Command{Kind: &metav1.Command_NoteAccount{NoteAccount: note}}, ""
+		rejection := a.viewLocal(func(v *meta.View) error {
+			holder, _ = v.Access().Holder(note.GetAccount()) // Try reads the same row
+			_, err := v.Try(command)
+			return err
+		})
+		if rejection != nil || holder != "" {
+			continue
+		}
+		if err := a.propose(ctx, command); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func reassignedError(names []string) error {
@@ -125,7 +186,7 @@ func (a *Authenticator) recheckAccount(ctx context.Context, subject string, roun
 		return fmt.Errorf("look up %s: %w", subject, err)
 	}
 	current := accountOf(policy.SourceLDAP, p)
-	found := err == nil && p.Name == name
+	found := err == nil && !p.respells(name)
 	reassigned := found && !meta.IsSameUser(previous, current)
 	if reassigned && a.isReserved(subject) {
 		round.reassigned = append(round.reassigned, name)
@@ -145,7 +206,7 @@ func (a *Authenticator) recheckAccount(ctx context.Context, subject string, roun
 		round.losses = append(round.losses, c)
 	case same:
 	case !previous.GetAbsent() && len(current.GetGroups()) == 0:
-		round.losses, round.lost = append(round.losses, c), round.lost+1
+		round.losses, round.lost = append(round.losses, c), append(round.lost, subject)
 	default:
 		round.updates = append(round.updates, c)
 	}

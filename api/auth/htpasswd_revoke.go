@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/pontoon-registry/pontoon/meta"
 	"github.com/pontoon-registry/pontoon/meta/policy"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
@@ -24,7 +26,7 @@ func fingerprint(user string, hash []byte) string {
 // isLineRemoved reports whether this node had the line, in this process or an earlier one, and no longer has it.
 func (a *Authenticator) isLineRemoved(set *userSet, line meta.SecretItem) bool {
 	return set.lines[strings.TrimPrefix(line.Subject, policy.KindUser)] != line.ID &&
-		(set.former[line.ID] || slices.Contains(line.GetNodes(), a.cfg.NodeID))
+		(set.former[line.ID] != "" || slices.Contains(line.GetNodes(), a.cfg.NodeID))
 }
 
 // checkUser rejects registry and personal tokens of a user who no longer exists, or whose htpasswd line has changed.
@@ -36,6 +38,8 @@ func (a *Authenticator) checkUser(access meta.Access, l *login) error {
 	switch set := a.users.snapshot(); {
 	case l.Source != "":
 		return a.checkSource(access, name, l.Source)
+	case l.row.GetRemovedLine() != "" && l.row.GetRemovedLine() != set.lines[name]:
+		return unauthenticated("%s was removed, and the former line is not in the htpasswd file: create a new token", l.Subject)
 	case access.IgnoresHtpasswd(l.Subject):
 		return a.checkLocalUser(access, l)
 	case set.lines[name] == "":
@@ -86,6 +90,30 @@ func (a *Authenticator) proposeLine(ctx context.Context, line *metav1.NotePasswo
 // applied. Before that, the cluster's command version may not support such rows.
 func recordsLines(v *meta.View) bool { return v.Access().Rules().Policy().GetRevision() > 0 }
 
+// lineChanges returns the notes about users with personal tokens who have left this node's file, or have returned with the same
+// line. A user who returns with another line may be another person, and does not get the tokens.
+func (a *Authenticator) lineChanges(access meta.Access, set *userSet, removed []*metav1.RevokeSecret) (notes []*metav1.NotePassword) {
+	former := map[string]string{}
+	for _, line := range removed {
+		former[line.GetSubject()] = line.GetId()
+	}
+	for line, name := range set.former {
+		former[policy.KindUser+name] = line
+	}
+	_ = access.EachSecret("", func(s meta.SecretItem) bool { // the View retains a storage error
+		switch line := set.lines[strings.TrimPrefix(s.Subject, policy.KindUser)]; {
+		case s.Password() || s.GetRevoked() != nil || access.IgnoresHtpasswd(s.Subject):
+		case line == "" && former[s.Subject] != "":
+			notes = append(notes, &metav1.NotePassword{Subject: s.Subject, Id: former[s.Subject], Removed: proto.Bool(true)})
+			delete(former, s.Subject)
+		case line == s.GetRemovedLine() && slices.Contains(s.GetNodes(), a.cfg.NodeID):
+			notes = append(notes, &metav1.NotePassword{Subject: s.Subject, Id: line, Removed: proto.Bool(false)})
+		}
+		return true
+	})
+	return notes
+}
+
 // revokeLines revokes the rows of lines that this node no longer has. It runs once for each version of the file.
 func (a *Authenticator) revokeLines(ctx context.Context) error {
 	set := a.users.snapshot()
@@ -96,16 +124,26 @@ func (a *Authenticator) revokeLines(ctx context.Context) error {
 		return nil
 	}
 	var removed []*metav1.RevokeSecret
+	var notes []*metav1.NotePassword
 	err := a.cfg.Ledger.View(ctx, meta.Read{}, func(v *meta.View) error {
-		return v.Access().EachSecret("", func(s meta.SecretItem) bool {
+		_ = v.Access().EachSecret("", func(s meta.SecretItem) bool {
 			if s.Password() && a.isLineRemoved(set, s) {
 				removed = append(removed, &metav1.RevokeSecret{Subject: s.Subject, Id: s.ID})
 			}
 			return true
 		})
+		if v.Access().Identities() == nil && !a.cfg.Standby {
+			notes = a.lineChanges(v.Access(), set, removed)
+		}
+		return v.Err()
 	})
 	if err != nil {
 		return err
+	}
+	for _, note := range notes {
+		if err := a.propose(ctx, &metav1.Command{Kind: &metav1.Command_NotePassword{NotePassword: note}}); err != nil {
+			return err
+		}
 	}
 	for _, line := range removed {
 		err := a.propose(ctx, &metav1.Command{Kind: &metav1.Command_RevokeSecret{RevokeSecret: line}})

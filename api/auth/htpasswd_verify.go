@@ -51,10 +51,10 @@ type userSet struct {
 	// hints holds one byte of the credential of each user who has logged in. It rules out 255 of 256 guesses and never
 	// grants access.
 	hints sync.Map
-	// lines maps users to line fingerprints. former holds the lines removed by this version, or by earlier ones and not
-	// yet revoked. revoked is true once they are.
+	// lines maps users to line fingerprints. former has the users of the lines removed by this version, or by earlier ones
+	// and not yet revoked. revoked is true once they are.
 	lines   map[string]string
-	former  map[string]bool
+	former  map[string]string
 	revoked atomic.Bool
 	// changed holds the time at which this process saw each user's line appear, in Unix nanoseconds. Lines from startup
 	// have no entry.
@@ -64,7 +64,7 @@ type userSet struct {
 // newUserSet returns the version that follows before, which is nil for the first.
 func newUserSet(hashes map[string][]byte, ttl time.Duration, before *userSet) *userSet {
 	u := &userSet{hashes: hashes, valid: newTTLCache[struct{}](ttl, maxCachedLogins), failed: newTTLCache[bool](failedTTL, maxCached),
-		lines: map[string]string{}, former: map[string]bool{}, changed: map[string]int64{}}
+		lines: map[string]string{}, former: map[string]string{}, changed: map[string]int64{}}
 	for user, hash := range hashes {
 		u.lines[user] = fingerprint(user, hash)
 		if scheme := passwords.Hash(hash).Scheme(); !slices.Contains(u.schemes, scheme) {
@@ -79,7 +79,7 @@ func newUserSet(hashes map[string][]byte, ttl time.Duration, before *userSet) *u
 	}
 	for user, line := range before.lines {
 		if u.lines[user] != line {
-			u.former[line] = true
+			u.former[line] = user
 		}
 	}
 	for user, line := range u.lines {

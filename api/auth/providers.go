@@ -118,6 +118,8 @@ type Provider struct {
 	Claims []string `json:"claims,omitempty"`
 	// GroupPrefix is put before the names of the issuer's groups.
 	GroupPrefix string `json:"-"`
+	// SuffixesNames is true if user names have the form VALUE@Name, and false if they are e-mail addresses.
+	SuffixesNames bool `json:"-"`
 }
 
 // TokenServer is the external token server configured in auth.token.

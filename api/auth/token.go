@@ -57,6 +57,9 @@ type claims struct {
 	Source string `json:"source,omitempty"`
 	Trust  string `json:"trust,omitempty"`
 	Image  string `json:"image,omitempty"`
+	// Unrecorded and Groups are the fields of Identity. Only a standby sets and accepts them.
+	Unrecorded bool     `json:"unrecorded,omitempty"`
+	Groups     []string `json:"groups,omitempty"`
 	// Workload is Identity.Workload. CertificateExpiry is set if the token was issued for a client certificate.
 	Workload          string           `json:"workload,omitempty"`
 	CertificateExpiry *jwt.NumericDate `json:"cert_exp,omitempty"`
@@ -194,6 +197,9 @@ func (a *Authenticator) byToken(token string) (*login, error) {
 		Trust:    v.Trust,
 		Workload: v.Workload,
 	}}
+	if a.cfg.Standby {
+		l.Unrecorded, l.Groups = v.Unrecorded, v.Groups
+	}
 	now := time.Now()
 	if early := v.NotBefore.Time().Sub(now); early > Leeway {
 		return nil, unauthenticated("the token is not valid for another %v: the clocks of the nodes differ", early.Round(time.Second))

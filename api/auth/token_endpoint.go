@@ -108,6 +108,7 @@ func (a *Authenticator) issueToken(r *http.Request) (any, error) {
 		Subject: l.Subject, Audience: jwt.Audience{service}, NotBefore: jwt.NewNumericDate(now), Expiry: jwt.NewNumericDate(expiry),
 	}}
 	c.Source, c.Trust, c.Workload, c.CertificateExpiry = l.Source, l.Trust, l.Workload, jwt.NewNumericDate(l.certificateExpires)
+	c.Unrecorded, c.Groups = l.Unrecorded, l.Groups
 	if c.Issuer, err = a.clusterID(); err != nil {
 		return nil, err
 	}

@@ -21,12 +21,12 @@ const (
 )
 
 // groups returns the sorted names of a person's groups, or errAbsent if the required group is not among them.
-func (c *conn) groups(dn, name string) (names []string, err error) {
+func (c *conn) groups(dn string, uids []string) (names []string, err error) {
 	g := c.cfg.Groups
 	if g.Base == "" {
 		return nil, nil
 	}
-	found, err := c.groupEntries(dn, name)
+	found, err := c.groupEntries(dn, uids)
 	required := parseDNOrEmpty(g.Require)
 	isRequired := func(e *goldap.Entry) bool { return required.EqualFold(parseDNOrEmpty(e.DN)) }
 	admitted := g.Require == "" || slices.ContainsFunc(found, isRequired)
@@ -50,10 +50,12 @@ func (c *conn) groups(dn, name string) (names []string, err error) {
 	return slices.Compact(names), nil
 }
 
-func (c *conn) groupEntries(dn, name string) ([]*goldap.Entry, error) {
+func (c *conn) groupEntries(dn string, uids []string) ([]*goldap.Entry, error) {
 	member := c.memberFilters(dn)
 	if c.cfg.Profile != ActiveDirectory {
-		member += equalityFilter("memberUid", name)
+		for _, uid := range uids {
+			member += equalityFilter("memberUid", uid)
+		}
 	}
 	direct, err := c.groupsWith(c.cfg.Groups.Entries, member)
 	switch {

@@ -208,6 +208,36 @@ func TestDisabledAccountsOfActiveDirectoryAreAbsent(t *testing.T) {
 	wantPerson(t, d, "ben", auth.ErrAbsent)
 }
 
+func TestLockedAndExpiredAccountsAreAbsent(t *testing.T) {
+	t.Parallel()
+	ended := []string{"pwdAccountLockedTime: 000001010000Z", "nsAccountLock: TRUE", "accountExpires: 132000000000000000"}
+	active := []string{"pwdAccountLockedTime: 20250101000000Z", "nsAccountLock: false", "accountExpires: 0", "accountExpires: 9223372036854775807"}
+	ldif, want := company(), map[string]error{}
+	for err, attributes := range map[error][]string{auth.ErrAbsent: ended, nil: active} {
+		for _, attribute := range attributes {
+			name := fmt.Sprint("u", len(want))
+			ldif += slapd.Person(name, "objectClass: extensibleObject", attribute)
+			want[name] = err
+		}
+	}
+	d := open(t, slapd.Start(t, ldif,
+		"attributetype ( 1.3.6.1.4.1.42.2.27.8.1.17 NAME 'pwdAccountLockedTime' SUP name )",
+		"attributetype ( 2.16.840.1.113730.3.1.610 NAME 'nsAccountLock' SUP name )",
+		"attributetype ( 1.2.840.113556.1.4.159 NAME 'accountExpires' SUP name )"))
+	for name, err := range want {
+		wantPerson(t, d, name, err)
+	}
+}
+
+func TestPosixGroupsMatchEveryNameThatIsNotShared(t *testing.T) {
+	t.Parallel()
+	group := "dn: cn=own," + slapd.Groups + "\nobjectClass: posixGroup\ngidNumber: 2\nmemberUid: zed\n\n"
+	d := open(t, slapd.Start(t, company()+slapd.Person("zed", "uid: abe", "uid: ann")+group))
+	if got := strings.Join(wantPerson(t, d, "zed", nil).Groups, " "); got != "own" {
+		t.Errorf("got the groups %q, want own", got)
+	}
+}
+
 func TestCertificatesAreVerifiedBothWays(t *testing.T) {
 	t.Parallel()
 	s := slapd.Start(t, company(), "security tls=1")

@@ -2,9 +2,12 @@ package ldap
 
 import (
 	"encoding/hex"
+	"errors"
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
+	"time"
 
 	goldap "github.com/go-ldap/ldap/v3"
 
@@ -76,7 +79,8 @@ func (c *conn) checkHealth() error {
 
 // user returns the only entry with the given name.
 func (c *conn) user(name string) (*goldap.Entry, error) {
-	found, err := c.searchLimited(c.cfg.Users.request(equalityFilter(c.cfg.Users.Attribute, name), 2, idAttributes()...))
+	attributes := append(idAttributes(), "pwdAccountLockedTime", "nsAccountLock", "accountExpires")
+	found, err := c.searchLimited(c.cfg.Users.request(equalityFilter(c.cfg.Users.Attribute, name), 2, attributes...))
 	switch {
 	case err != nil:
 		return nil, err
@@ -92,15 +96,46 @@ func (c *conn) user(name string) (*goldap.Entry, error) {
 	return nil, errAbsent
 }
 
-func (c *conn) person(entry *goldap.Entry) (auth.Person, error) {
-	name, err := c.cfg.Users.name(entry)
-	if err == nil && len(entry.GetEqualFoldAttributeValues(c.cfg.Users.Attribute)) > 1 {
-		_, err = c.user(name) // the search may have matched another value, and this one may be ambiguous
+// hasEnded reports whether an admin has locked an account, or it has expired. A lockout after wrong passwords is ignored, because
+// anybody can cause one.
+func hasEnded(entry *goldap.Entry) bool {
+	const permanentLock = "000001010000Z"                                                      // see slapo-ppolicy(5)
+	const ticksPerSecond, secondsBefore1970 = 10_000_000, 11_644_473_600                       // Active Directory counts from 1601
+	expires, _ := strconv.ParseInt(entry.GetEqualFoldAttributeValue("accountExpires"), 10, 64) // 0 means never
+	return entry.GetEqualFoldAttributeValue("pwdAccountLockedTime") == permanentLock ||
+		strings.EqualFold(entry.GetEqualFoldAttributeValue("nsAccountLock"), "true") ||
+		(expires > 0 && expires/ticksPerSecond-secondsBefore1970 < time.Now().Unix())
+}
+
+// ownNames returns the names of a user's entry that no other entry has. The main name must be among them.
+func (c *conn) ownNames(entry *goldap.Entry, main string) (own []string, _ error) {
+	names := entry.GetEqualFoldAttributeValues(c.cfg.Users.Attribute)
+	if len(names) == 1 {
+		return names, nil
 	}
+	for _, name := range names {
+		if _, err := c.user(name); err == nil {
+			own = append(own, name)
+		} else if name == main || !errors.Is(err, errAmbiguous) {
+			return nil, err
+		}
+	}
+	return own, nil
+}
+
+func (c *conn) person(entry *goldap.Entry) (auth.Person, error) {
+	if hasEnded(entry) {
+		return auth.Person{}, errAbsent
+	}
+	name, err := c.cfg.Users.name(entry)
 	if err != nil {
 		return auth.Person{}, err
 	}
-	groups, err := c.groups(entry.DN, name)
+	names, err := c.ownNames(entry, name)
+	if err != nil {
+		return auth.Person{}, err
+	}
+	groups, err := c.groups(entry.DN, names)
 	if err != nil {
 		return auth.Person{}, err
 	}

@@ -88,13 +88,14 @@ func Load(c Config, log *slog.Logger) (*Issuers, error) {
 		e.profile, s.entries = profiles()[e.Profile], append(s.entries, e)
 		if p := e.People; p != nil {
 			s.providers = append(s.providers, auth.Provider{
-				Name:         e.Name,
-				Issuer:       e.Issuer,
-				GroupPrefix:  e.People.GroupPrefix,
-				ClientID:     e.Audience,
-				ClientSecret: p.PublishedSecret,
-				Scopes:       p.Scopes,
-				Claims:       p.expectedClaims(),
+				Name:          e.Name,
+				Issuer:        e.Issuer,
+				GroupPrefix:   e.People.GroupPrefix,
+				ClientID:      e.Audience,
+				ClientSecret:  p.PublishedSecret,
+				Scopes:        p.Scopes,
+				Claims:        p.expectedClaims(),
+				SuffixesNames: p.UsernameClaim != email,
 			})
 			s.flows[e.Name] = &codeFlow{Entry: e.Entry, log: log.With("issuer", e.Name), redeeming: make(chan struct{}, maxRedeeming)}
 		}

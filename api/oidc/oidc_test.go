@@ -169,7 +169,7 @@ func TestUsernameCannotBeSpoofed(t *testing.T) {
 		}
 	}
 	wantError(t, s.CheckTrust("corp", claims{"sub": {"7"}}), "without `people`")
-	if got := fmt.Sprint(s.Providers()[0]); got != "{corp https://id.test registry  [openid email profile] [email email_verified groups] c-}" {
+	if got := fmt.Sprint(s.Providers()[0]); got != "{corp https://id.test registry  [openid email profile] [email email_verified groups] c- false}" {
 		t.Error(got)
 	}
 }

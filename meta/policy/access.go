@@ -42,6 +42,8 @@ type Identity struct {
 	// Source is the user's identity provider: SourceLDAP, the name of an issuer, or empty for local users and the
 	// htpasswd file. If Secret is empty, Issued refers to the user's account, or is the generation of a local user.
 	Source string
+	// Unrecorded is true for a directory login at a standby, which cannot update accounts. Groups then replaces the account.
+	Unrecorded bool
 	// Trust is the ID of the trust mapping that mapped the caller's ID token to a robot.
 	Trust string
 	// Workload is the SPIFFE ID or certificate subject that was mapped to a robot. It is used only for the audit log.

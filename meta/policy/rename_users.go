@@ -2,7 +2,9 @@ package policy
 
 import (
 	"cmp"
+	"maps"
 	"slices"
+	"strings"
 
 	"google.golang.org/protobuf/proto"
 
@@ -47,6 +49,21 @@ func (r *Rules) ProjectsReferringTo(names map[string]string) (projects []string)
 		projects = append(projects, r.ProjectsNaming(creatorKey+subject)...)
 	}
 	return sortedSet(projects)
+}
+
+// NamedUsers returns the sorted users that the policy or a project refers to.
+func (r *Rules) NamedUsers() []string {
+	all := slices.Collect(maps.Keys(r.byPrincipal))
+	all = slices.AppendSeq(slices.AppendSeq(all, maps.Keys(r.groups)), maps.Keys(r.exempting))
+	for _, name := range r.ProjectNames() {
+		for _, m := range r.Project(name).GetMembers() {
+			all = append(all, m.GetSubject())
+		}
+		for _, p := range r.Project(name).GetProtections() {
+			all = append(append(all, p.GetMove()...), p.GetDelete()...)
+		}
+	}
+	return sortedSet(slices.DeleteFunc(all, func(principal string) bool { return !strings.HasPrefix(principal, KindUser) }))
 }
 
 // RoleIncludes reports whether a role has all verbs of another.

@@ -137,7 +137,7 @@ func (n *Node) checkHealth(ctx context.Context) findings {
 	if err != nil {
 		return problem("node", "cannot report its status (%v): check its log", err)
 	}
-	out := slices.Concat(diagnoseNode(s), n.checkAnonymous(ctx), n.checkRestorePause(ctx))
+	out := slices.Concat(diagnoseNode(s), n.checkAnonymous(ctx), n.checkAccounts(ctx), n.checkRestorePause(ctx))
 	if n.Remotes != nil {
 		for _, text := range n.Remotes() {
 			out = append(out, warning("remote", "%s", text)...)

@@ -684,7 +684,10 @@ type Secret struct {
 	Traded bool   `protobuf:"varint,10,opt,name=traded,proto3" json:"traded,omitempty"`
 	Trust  string `protobuf:"bytes,11,opt,name=trust,proto3" json:"trust,omitempty"`
 	// After a HandOver: the subject that is responsible for a robot's secret. Since version 11.
-	Successor     string `protobuf:"bytes,20,opt,name=successor,proto3" json:"successor,omitempty"`
+	Successor string `protobuf:"bytes,20,opt,name=successor,proto3" json:"successor,omitempty"`
+	// For a personal token whose user has left the htpasswd file of a node: the fingerprint of the removed line, without which
+	// the token is invalid. nodes holds that node. Since version 12.
+	RemovedLine   string `protobuf:"bytes,21,opt,name=removed_line,json=removedLine,proto3" json:"removed_line,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -799,6 +802,13 @@ func (x *Secret) GetTrust() string {
 func (x *Secret) GetSuccessor() string {
 	if x != nil {
 		return x.Successor
+	}
+	return ""
+}
+
+func (x *Secret) GetRemovedLine() string {
+	if x != nil {
+		return x.RemovedLine
 	}
 	return ""
 }
@@ -1194,7 +1204,9 @@ type NotePassword struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Subject string                 `protobuf:"bytes,1,opt,name=subject,proto3" json:"subject,omitempty"`
 	// A fingerprint of the line.
-	Id            string `protobuf:"bytes,2,opt,name=id,proto3" json:"id,omitempty"`
+	Id string `protobuf:"bytes,2,opt,name=id,proto3" json:"id,omitempty"`
+	// If set, the command only records that the user has left the file with this line, or has returned with it. Since version 12.
+	Removed       *bool `protobuf:"varint,3,opt,name=removed,proto3,oneof" json:"removed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1241,6 +1253,13 @@ func (x *NotePassword) GetId() string {
 		return x.Id
 	}
 	return ""
+}
+
+func (x *NotePassword) GetRemoved() bool {
+	if x != nil && x.Removed != nil {
+		return *x.Removed
+	}
+	return false
 }
 
 // NoteUses records the recent use of up to 1,000 secrets. An entry without an ID refers to the password of an Account.
@@ -1392,7 +1411,7 @@ const file_pontoon_meta_v1_access_proto_rawDesc = "" +
 	"\bDisabled\x12,\n" +
 	"\x05since\x18\x01 \x01(\v2\x16.pontoon.meta.v1.StampR\x05since\x12\x1d\n" +
 	"\n" +
-	"from_above\x18\x02 \x01(\bR\tfromAbove\"\x85\x03\n" +
+	"from_above\x18\x02 \x01(\bR\tfromAbove\"\xa8\x03\n" +
 	"\x06Secret\x12\x16\n" +
 	"\x06sha256\x18\x01 \x01(\fR\x06sha256\x12 \n" +
 	"\vdescription\x18\x02 \x01(\tR\vdescription\x12\x18\n" +
@@ -1406,7 +1425,8 @@ const file_pontoon_meta_v1_access_proto_rawDesc = "" +
 	"\x06traded\x18\n" +
 	" \x01(\bR\x06traded\x12\x14\n" +
 	"\x05trust\x18\v \x01(\tR\x05trust\x12\x1c\n" +
-	"\tsuccessor\x18\x14 \x01(\tR\tsuccessor\"?\n" +
+	"\tsuccessor\x18\x14 \x01(\tR\tsuccessor\x12!\n" +
+	"\fremoved_line\x18\x15 \x01(\tR\vremovedLine\"?\n" +
 	"\x05Limit\x12\x12\n" +
 	"\x04role\x18\x01 \x01(\tR\x04role\x12\"\n" +
 	"\frepositories\x18\x02 \x03(\tR\frepositories\"B\n" +
@@ -1434,10 +1454,13 @@ const file_pontoon_meta_v1_access_proto_rawDesc = "" +
 	"\x04link\x18\x03 \x01(\bR\x04link\"F\n" +
 	"\x0eDisableSubject\x12\x18\n" +
 	"\asubject\x18\x01 \x01(\tR\asubject\x12\x1a\n" +
-	"\bdisabled\x18\x02 \x01(\bR\bdisabled\"8\n" +
+	"\bdisabled\x18\x02 \x01(\bR\bdisabled\"c\n" +
 	"\fNotePassword\x12\x18\n" +
 	"\asubject\x18\x01 \x01(\tR\asubject\x12\x0e\n" +
-	"\x02id\x18\x02 \x01(\tR\x02id\"A\n" +
+	"\x02id\x18\x02 \x01(\tR\x02id\x12\x1d\n" +
+	"\aremoved\x18\x03 \x01(\bH\x00R\aremoved\x88\x01\x01B\n" +
+	"\n" +
+	"\b_removed\"A\n" +
 	"\bNoteUses\x125\n" +
 	"\asecrets\x18\x01 \x03(\v2\x1b.pontoon.meta.v1.SecretNameR\asecrets\"6\n" +
 	"\n" +
@@ -1509,6 +1532,7 @@ func file_pontoon_meta_v1_access_proto_init() {
 	}
 	file_pontoon_meta_v1_state_proto_init()
 	file_pontoon_meta_v1_access_proto_msgTypes[13].OneofWrappers = []any{}
+	file_pontoon_meta_v1_access_proto_msgTypes[16].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

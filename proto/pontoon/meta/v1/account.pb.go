@@ -41,7 +41,9 @@ type Account struct {
 	// True if an absent user's tokens were deleted, and the row remains only to reserve the name. Since version 12.
 	Expired bool `protobuf:"varint,8,opt,name=expired,proto3" json:"expired,omitempty"`
 	// True if an import created the row without a credential, and the groups are still unknown. Since version 12.
-	Placeholder   bool `protobuf:"varint,9,opt,name=placeholder,proto3" json:"placeholder,omitempty"`
+	Placeholder bool `protobuf:"varint,9,opt,name=placeholder,proto3" json:"placeholder,omitempty"`
+	// Set by Apply when all logins of the user end. Registry tokens then refer to it instead of created.index. Since version 12.
+	Generation    uint64 `protobuf:"varint,10,opt,name=generation,proto3" json:"generation,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -137,6 +139,13 @@ func (x *Account) GetPlaceholder() bool {
 		return x.Placeholder
 	}
 	return false
+}
+
+func (x *Account) GetGeneration() uint64 {
+	if x != nil {
+		return x.Generation
+	}
+	return 0
 }
 
 // NoteAccount records a source's current data about a user.
@@ -579,7 +588,7 @@ var File_pontoon_meta_v1_account_proto protoreflect.FileDescriptor
 
 const file_pontoon_meta_v1_account_proto_rawDesc = "" +
 	"\n" +
-	"\x1dpontoon/meta/v1/account.proto\x12\x0fpontoon.meta.v1\x1a\x1cpontoon/meta/v1/access.proto\x1a\x1bpontoon/meta/v1/state.proto\"\x9e\x02\n" +
+	"\x1dpontoon/meta/v1/account.proto\x12\x0fpontoon.meta.v1\x1a\x1cpontoon/meta/v1/access.proto\x1a\x1bpontoon/meta/v1/state.proto\"\xbe\x02\n" +
 	"\aAccount\x12\x16\n" +
 	"\x06source\x18\x01 \x01(\tR\x06source\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\x12\x16\n" +
@@ -589,7 +598,11 @@ const file_pontoon_meta_v1_account_proto_rawDesc = "" +
 	"\achanged\x18\x06 \x01(\v2\x16.pontoon.meta.v1.StampR\achanged\x12\x1b\n" +
 	"\tlast_used\x18\a \x01(\x03R\blastUsed\x12\x18\n" +
 	"\aexpired\x18\b \x01(\bR\aexpired\x12 \n" +
-	"\vplaceholder\x18\t \x01(\bR\vplaceholder\"o\n" +
+	"\vplaceholder\x18\t \x01(\bR\vplaceholder\x12\x1e\n" +
+	"\n" +
+	"generation\x18\n" +
+	" \x01(\x04R\n" +
+	"generation\"o\n" +
 	"\vNoteAccount\x12\x18\n" +
 	"\asubject\x18\x01 \x01(\tR\asubject\x122\n" +
 	"\aaccount\x18\x02 \x01(\v2\x18.pontoon.meta.v1.AccountR\aaccount\x12\x12\n" +

@@ -24,6 +24,8 @@ type People struct {
 	IDs map[string]string
 	// Renames has the last change of each name whose user was renamed.
 	Renames map[string]Rename
+	// Merged has the present name of the user of each ID whose login a merge has ended.
+	Merged map[string]string
 }
 
 // Rename is the change of a user's name.
@@ -46,6 +48,10 @@ func identitiesFeature() Feature {
 				{Kind: "push", User: "s2", Repo: Repos[0], Tag: pick(g, Tags...), Image: pick(g, Taggable...)},
 				{Kind: "free-name", User: Operator, Name: eve},
 				{Kind: "move-user", User: Operator, From: fay, Name: eve},
+				{Kind: "free-name", User: Operator, Name: fay},
+				{Kind: "sso-login", User: Anonymous, Name: fay, From: "i3", Secret: "s1"},
+				{Kind: "move-user", User: Operator, From: fay, Name: eve, Mode: "merge"},
+				{Kind: "sso-login", User: Anonymous, Name: fay, From: "i3", Secret: "s1"},
 			}
 		},
 		Kinds: []Kind{
@@ -97,6 +103,9 @@ func ssoLogin(s *Site, p *Prediction, op Op) {
 	if (id != "" && id != op.From) || (owner != "" && owner != former) {
 		p.Refuse(FollowsPerson, Unauthenticated)
 	}
+	if former == "" && !s.hasAccount(op.Name) && s.People.Merged[op.From] != "" {
+		p.Refuse(FollowsPerson, Unauthenticated)
+	}
 	isAssigned := s.hasAccount(op.Name) || s.hasRoles(op.Name)
 	if former != "" && former != owner && isAssigned {
 		p.Refuse(FollowsPerson, Unauthenticated)
@@ -114,6 +123,11 @@ func ssoLogin(s *Site, p *Prediction, op Op) {
 func (s *Site) renameUser(from, to string) {
 	s.People.Renames[from] = Rename{To: to, HadRoles: s.hasRoles(from)}
 	delete(s.People.IDs, from)
+	for id, name := range s.People.Merged {
+		if name == from {
+			s.People.Merged[id] = to
+		}
+	}
 	s.revokeAll("user:" + from)
 	for _, project := range Projects {
 		moved, isMember := s.Rules[project+" user:"+from]
@@ -147,6 +161,8 @@ func moveUser(s *Site, p *Prediction, op Op) {
 	p.Commit = func(Result) {
 		if !s.hasAccount(op.Name) {
 			s.People.IDs[op.Name] = s.People.IDs[op.From]
+		} else {
+			s.People.Merged[s.People.IDs[op.From]] = op.Name
 		}
 		s.renameUser(op.From, op.Name)
 	}
@@ -161,6 +177,7 @@ func freeName(s *Site, p *Prediction, op Op) {
 	p.Commit = func(Result) {
 		delete(s.People.IDs, op.Name)
 		delete(s.People.Renames, op.Name)
+		maps.DeleteFunc(s.People.Merged, func(_, name string) bool { return name == op.Name })
 		s.revokeAll("user:" + op.Name)
 		maps.DeleteFunc(s.Rules, func(_ string, r Rule) bool { return r.Subject == "user:"+op.Name })
 	}

@@ -104,7 +104,7 @@ func newAccess() Access {
 		Projects: map[string]bool{}, Rules: map[string]Rule{}, Protections: map[string]Protection{}, Tombstones: map[string]string{},
 		Robots: map[string]string{}, Secrets: map[string]*Secret{}, Disabled: map[string]string{}, Accounts: map[string]*Account{},
 		Policies: map[string]PolicyRule{}, Revocations: map[string]string{}, Exemptions: map[string]time.Duration{},
-		People: People{IDs: map[string]string{}, Renames: map[string]Rename{}},
+		People: People{IDs: map[string]string{}, Renames: map[string]Rename{}, Merged: map[string]string{}},
 	}
 }
 

@@ -1,0 +1,72 @@
+package admin
+
+import (
+	"fmt"
+	"testing"
+
+	"github.com/pontoon-registry/pontoon/meta/policy"
+)
+
+func TestDisablingFindsAUserWhoHasNotLoggedInSinceARename(t *testing.T) {
+	const disable = "{'subject':'user:anna','action':'OFFBOARD_ACTION_DISABLE','revoke':true}"
+	f, d := newIdentityFixture(t)
+	f.mustLogIn("ann", "ldap", "1")
+	f.want("root", "SetProjectMember", member("web", "user:ann", "admin"))
+	f.want("ann", "CreateRobot", "{'name':'web/ci','role':'developer'}")
+	f.mustCommand("", `note_account {subject: "user:ann" account {source: "ldap" id: "1" absent: true}}`)
+	f.want("root", "Offboard", disable, "gone from ldap: user:ann")
+	d.ids["anna"] = "1"
+	f.want("root", "Offboard", disable, "applies to user:ann,", "'state':'revoked'")
+}
+
+func TestOffboardingReportsEditedAndOldTrustMappings(t *testing.T) {
+	const apply = "{'sections':['robots'],'policy':{'robots':[{'name':'ci','trust':[{'issuer':'ci','claims':[{'name':'owner_id','values':[%s]}]}]}%s]}}"
+	const disable = "{'subject':'user:lead','action':'OFFBOARD_ACTION_DISABLE','dryRun':true}"
+	f := newAccessFixture(t)
+	f.want("lead", "ApplyPolicy", fmt.Sprintf(apply, "'7','8','9'", ""))
+	f.want("root", "ApplyPolicy", fmt.Sprintf(apply, "'7','8'", ",{'name':'hidden'}"))
+	f.want("root", "ApplyPolicy", fmt.Sprintf(apply, "'7'", ",{'name':'hidden'}"))
+	f.wantDependents(f.want("root", "Offboard", "{'subject':'user:lead','revoke':true}"), "ci active root")
+	f.want("root", "Offboard", disable, "!no longer known")
+	for i := range 1000 {
+		f.want("root", "ApplyPolicy", fmt.Sprintf(apply, "'7'", fmt.Sprintf(",{'name':'hidden','description':'%d'}", i)))
+	}
+	f.want("root", "Offboard", disable, "no longer known")
+}
+
+func TestOffboardingListsWhatTheUsersRobotsHaveCreated(t *testing.T) {
+	f, _ := newProjectFixture(t)
+	create := func(caller, name string) {
+		f.want(caller, "CreateRobot", "{'name':'web/"+name+"','role':'admin'}")
+		f.ids[name] = policy.Identity{Name: "robot:web/" + name, Subject: "robot:web/" + name, Method: "robot"}
+	}
+	create("dev", "c")
+	create("c", "b")
+	create("b", "a")
+	f.mustCommand("a", `put_remote {remote {name: "web/r" url: "https://r.test" user: "u" sealed: "x"}}`)
+	f.want("root", "Offboard", "{'revoke':true,"+disableDev+"}")
+	f.want("root", "RotateRobot", "{'name':'web/c'}")
+	create("c", "later")
+	f.wantOwned("dev", "web/a active robot:web/b", "web/b active robot:web/c", "web/r active robot:web/a")
+}
+
+func TestOffboardingSparesTheSecretsOfAnEarlierHtpasswdUser(t *testing.T) {
+	f, _ := newProjectFixture(t)
+	f.want("dev", "CreateRobot", "{'name':'web/ci','role':'viewer'}")
+	f.mustCommand("", `remove_roles {subject: "user:dev"}`)
+	f.want("root", "Offboard", "{'revoke':true,"+disableDev+"}", "!web/ci")
+}
+
+func TestDeletedUserStaysDisabledForTheDirectory(t *testing.T) {
+	f, _ := newIdentityFixture(t)
+	f.mustCommand("", `create_user {subject: "user:ann" password {scheme: "s" sealed: "p"}}`)
+	f.mustCommand("", `disable_subject {subject: "user:ann" disabled: true}`)
+	f.want("root", "Offboard", "{'subject':'user:ann','action':'OFFBOARD_ACTION_DELETE'}", "stays disabled")
+	f.want("root", "ListUsers", "{'name':'ann'}", "'disabled':true")
+}
+
+func TestTokenThatOutlastsSingleSignOnHasAWarning(t *testing.T) {
+	f, _ := newIdentityFixture(t)
+	f.mustLogIn("ann", "corp", "1")
+	f.want("socket", "CreateToken", "{'user':'ann'}", "if its user leaves corp")
+}
