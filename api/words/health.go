@@ -84,7 +84,7 @@ func nodeRisks(s *adminv1.GetStatusResponse) (out reasons) {
 	}
 	c := s.GetCluster()
 	out.addList("no contact with", unreachable)
-	out.addList("pushes fail on", unwritable)
+	out.addList("pushes may fail on", unwritable)
 	out.addIf(len(c.GetMissing()) > 0, "an expected node is missing")
 	out.addIf(c.GetVoters() > 1 && c.GetFailureTolerance() == 0, "the next node failure stops writes")
 	out.addList("failed checks:", failedCheckNames(s.GetNode()))

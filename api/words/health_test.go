@@ -22,7 +22,7 @@ func TestHealthNamesEachFailureRiskAndMissingResult(t *testing.T) {
 		{"failing: no complete copy of 2 images", func(s *status) { s.Protection.LostImageCount = 2 }},
 		{"failing: jobs with errors: backup", func(s *status) { s.Jobs[0].Problems = []*adminv1.JobProblem{{}} }},
 		{"at risk: no contact with b", func(s *status) { s.Members[1].Reachable = false }},
-		{"at risk: pushes fail on b", func(s *status) { s.Members[1].WriteProblem = "full" }},
+		{"at risk: pushes may fail on b", func(s *status) { s.Members[1].WriteProblem = "full" }},
 		{"at risk: an expected node", func(s *status) { s.Cluster.Missing = []string{"c"} }},
 		{"at risk: the next node failure", func(s *status) { s.Cluster.FailureTolerance = 0 }},
 		{"at risk: failed checks: disk", func(s *status) { s.Node.Checks[0].Ok = false }},

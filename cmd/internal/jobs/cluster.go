@@ -65,7 +65,10 @@ func (n Node) Register(member *cluster.Node, m *metrics.Registry, scrapeTimeout 
 }
 
 // ListJobs implements JobHealthService.
-func (n Node) ListJobs(ctx context.Context, _ *checkupv1.ListJobsRequest) (*checkupv1.ListJobsResponse, error) {
+func (n Node) ListJobs(ctx context.Context, req *checkupv1.ListJobsRequest) (*checkupv1.ListJobsResponse, error) {
+	if len(req.GetPing()) > 0 {
+		return &checkupv1.ListJobsResponse{Unreachable: n.ping(ctx, req.GetPing())}, nil
+	}
 	return &checkupv1.ListJobsResponse{Jobs: n.local(ctx)}, nil
 }
 

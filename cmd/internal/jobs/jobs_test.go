@@ -60,9 +60,14 @@ func TestProblemsAreLimitedAndPrintable(t *testing.T) {
 // serve returns a connection to the node "b". Without a registry, the node is of a release that lacks the service.
 func serve(t *testing.T, r *health.Registry) *grpc.ClientConn {
 	t.Helper()
+	return serveNode(t, Node{Name: "b", Registry: r})
+}
+
+func serveNode(t *testing.T, n Node) *grpc.ClientConn {
+	t.Helper()
 	listener, server := bufconn.Listen(1<<16), grpc.NewServer()
-	if r != nil {
-		checkupv1.RegisterJobHealthServiceServer(server, Node{Name: "b", Registry: r})
+	if n.Registry != nil {
+		checkupv1.RegisterJobHealthServiceServer(server, n)
 	}
 	go server.Serve(listener)
 	t.Cleanup(server.Stop)
@@ -115,4 +120,23 @@ func TestAFollowerListsTheLeadersJobsOrSaysWhyNot(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestAFollowerReportsTheFollowersThatItCannotReach(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		older, closed := serve(t, nil), serve(t, nil)
+		_ = closed.Close()
+		dialer := func(conns map[string]*grpc.ClientConn) func(string) (grpc.ClientConnInterface, error) {
+			return func(id string) (grpc.ClientConnInterface, error) { return conns[id], nil }
+		}
+		b := serveNode(t, Node{ID: "b", Registry: &health.Registry{}, Dial: dialer(map[string]*grpc.ClientConn{"c": closed, "d": older})})
+		a := Node{ID: "a", Dial: dialer(map[string]*grpc.ClientConn{"b": b, "c": older, "d": older})}
+		var members []*adminv1.Member
+		for _, id := range []string{"a", "b", "c", "d", "down"} {
+			members = append(members, &adminv1.Member{Id: id, Voter: true, Leader: id == "a", Reachable: id != "down"})
+		}
+		if got := fmt.Sprint(a.BrokenLinks(t.Context(), members)); got != "[[] [c] [] [] []]" {
+			t.Errorf("got %s", got)
+		}
+	})
 }

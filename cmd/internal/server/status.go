@@ -49,7 +49,7 @@ func (s *statusService) Status(ctx context.Context) (*adminv1.GetStatusResponse,
 	jobs.ExplainChecks(out.GetNode(), out.GetJobs())
 	out.Protection = s.checks.Verification.Status(ctx)
 	regions, _ := s.storage.ReadRegions(ctx) // A node without metadata has a status too.
-	s.checks.AddMemberLosses(out, regions)
+	s.checks.AddMemberLosses(out, regions, s.jobs.BrokenLinks(ctx, out.GetMembers()))
 	return out, nil
 }
 
@@ -118,7 +118,7 @@ func (s *statusService) VerifyProtection(ctx context.Context, send func(*adminv1
 	}
 	status := s.nodeStatus(ctx)
 	status.Jobs, status.Protection = s.jobs.Collect(ctx, status.GetMembers()), out.GetProtection()
-	s.checks.AddMemberLosses(status, regions)
+	s.checks.AddMemberLosses(status, regions, s.jobs.BrokenLinks(ctx, status.GetMembers()))
 	return send(out)
 }
 

@@ -251,7 +251,8 @@ func (k *Checks) readOwnReplicaMarker(ctx context.Context, s *storage.Store) (re
 }
 
 // AddMemberLosses completes the leader's results in s with the state of the members.
-func (k *Checks) AddMemberLosses(s *adminv1.GetStatusResponse, regions verification.Regions) {
+func (k *Checks) AddMemberLosses(s *adminv1.GetStatusResponse, regions verification.Regions, brokenLinks [][]string) {
+	verification.ApplyLinks(s, brokenLinks)
 	s.Regions = regions.ListRegionsResponse
 	tolerance := verification.ApplyJobs(s, k.BackupDirectory() != "")
 	p, members := s.GetProtection(), s.GetMembers()

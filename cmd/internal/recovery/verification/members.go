@@ -16,6 +16,21 @@ func isHealthy(m *adminv1.Member) bool {
 	return m.GetLastContact() != nil && m.GetLastContact().AsDuration() < maxLeaderSilence && m.GetWriteProblem() == ""
 }
 
+// ApplyLinks counts one end of each of the jobs.Node.BrokenLinks as failed, so that the healthy voters all reach each other.
+func ApplyLinks(s *adminv1.GetStatusResponse, broken [][]string) {
+	for i, m := range s.GetMembers() {
+		for _, other := range s.GetMembers() {
+			if !isHealthy(m) || !isHealthy(other) || !slices.Contains(broken[i], other.GetId()) {
+				continue
+			}
+			m.WriteProblem = "cannot reach the cluster.addr of " + cmp.Or(other.GetName(), other.GetId())
+			if s.GetCluster().GetFailureTolerance() > 0 {
+				s.Cluster.FailureTolerance--
+			}
+		}
+	}
+}
+
 // ApplyJobs lowers the failure tolerance and the protection in s according to the jobs of all members. It returns the tolerance for
 // AddNodeLoss. inDirectory is true if the backups are in a directory that holds no store.
 func ApplyJobs(s *adminv1.GetStatusResponse, inDirectory bool) (tolerance int) {
@@ -34,6 +49,11 @@ func ApplyJobs(s *adminv1.GetStatusResponse, inDirectory bool) (tolerance int) {
 			if m.GetVoter() && problem != storeNotAdded && s.GetCluster().GetFailureTolerance() > 0 {
 				s.Cluster.FailureTolerance--
 			}
+		}
+		bucket := slices.IndexFunc(losses, func(l *adminv1.Loss) bool { return l.GetKind() == lossOfBucket })
+		if reached, all := countStores(s, m); bucket >= 0 && reached < all && reached <= safeCopies { // See Regions.AddLosses.
+			detail := "pushes would stop, because " + m.GetName() + " reaches fewer than three stores"
+			losses[bucket] = worse(losses[bucket], &adminv1.Loss{Detail: detail, Advice: otherJobAdvice})
 		}
 		if !jobs.Reports(s.GetJobs(), m.GetName(), jobs.Outdated, jobs.OtherCopy) {
 			continue
@@ -72,15 +92,25 @@ func storeProblem(s *adminv1.GetStatusResponse, m *adminv1.Member) string {
 
 // reachesStores reports whether m reaches enough stores for a push. With regional stores, it does not need that of its own region.
 func reachesStores(s *adminv1.GetStatusResponse, m *adminv1.Member) bool {
+	reached, all := countStores(s, m)
+	if all == 0 {
+		return !jobs.Reports(s.GetJobs(), m.GetName(), jobs.StoreUnchecked)
+	}
+	if s.GetRegions().GetTwoCopies() {
+		return reached >= safeCopies
+	}
+	return reached > 0
+}
+
+// countStores returns how many of the regional stores that accept layers m reaches, and how many there are.
+func countStores(s *adminv1.GetStatusResponse, m *adminv1.Member) (reached, all int) {
 	usable := map[string]bool{} // by JobProblem.resource
 	for _, store := range s.GetRegions().GetStores() {
-		if store.GetState() != notAdded && store.GetState() != declaredLost {
+		if store.GetState() != notAdded && store.GetState() != declaredLost && store.GetState() != draining {
 			usable[jobs.Region+store.GetRegion()] = true
 		}
 	}
-	if len(usable) == 0 {
-		return !jobs.Reports(s.GetJobs(), m.GetName(), jobs.StoreUnchecked)
-	}
+	all = len(usable)
 	for _, job := range s.GetJobs() {
 		for _, p := range job.GetProblems() {
 			if job.GetNode() == m.GetName() && p.GetId() == jobs.RegionStore {
@@ -88,10 +118,7 @@ func reachesStores(s *adminv1.GetStatusResponse, m *adminv1.Member) bool {
 			}
 		}
 	}
-	if s.GetRegions().GetTwoCopies() {
-		return len(usable) >= safeCopies
-	}
-	return len(usable) > 0
+	return len(usable), all
 }
 
 // directoryLoss returns nil if at least two members have found the latest backup in their backup directory, and none has failed to.

@@ -27,6 +27,7 @@ const (
 
 	notAdded      = "not added"
 	declaredLost  = "lost"
+	draining      = "draining"
 	storeNotAdded = "waits for `pontoon region add`"
 	seeRegions    = "see `pontoon region list`"
 )
@@ -37,7 +38,7 @@ var storeStates = map[metav1.RegionStoreState]string{
 	metav1.RegionStoreState_REGION_STORE_STATE_NEW:         declaredLost,
 	metav1.RegionStoreState_REGION_STORE_STATE_FILLING:     "filling",
 	metav1.RegionStoreState_REGION_STORE_STATE_FILLED:      "filled",
-	metav1.RegionStoreState_REGION_STORE_STATE_DRAINING:    "draining",
+	metav1.RegionStoreState_REGION_STORE_STATE_DRAINING:    draining,
 }
 
 // ConfiguredStore is a regional store in a node's settings. Err is why the node cannot use it.
@@ -222,7 +223,6 @@ func (r Regions) AddLosses(p *adminv1.Protection, members []*adminv1.Member, own
 	region := regionLoss(members, true)
 	if region == nil {
 		region = &adminv1.Loss{Detail: "all nodes are in one region", Advice: "run nodes in three regions"}
-		store = asLoss(lossOfRegionalStore, store, "the registry stops until the store of its nodes is replaced")
 	} else if region.GetSurvivable() {
 		region = store
 	}

@@ -9,6 +9,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"github.com/pontoon-registry/pontoon/cmd/internal/jobs"
 	"github.com/pontoon-registry/pontoon/meta"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
@@ -90,4 +91,31 @@ func TestLossOfARegionIncludesItsLayers(t *testing.T) {
 	f.stores["b"] = ConfiguredStore{Location: "b"}
 	f.copyAll("b")
 	f.check("continue", 0, "")
+}
+
+func TestTheLossOfARegionDependsOnWhatEveryMemberReaches(t *testing.T) {
+	for _, fault := range []string{"", "link", "store"} {
+		regions := Regions{ListRegionsResponse: &adminv1.ListRegionsResponse{TwoCopies: true}, writable: 3}
+		p := &adminv1.Protection{Losses: []*adminv1.Loss{{Kind: lossOfDisks}, {Kind: lossOfBucket, Survivable: true}}}
+		s := &adminv1.GetStatusResponse{Cluster: &adminv1.ClusterStatus{FailureTolerance: 1}, Protection: p}
+		s.Regions = regions.ListRegionsResponse
+		for _, name := range []string{"eu", "us", "ap"} {
+			s.Members = append(s.Members, &adminv1.Member{Id: name, Name: name, Region: name, Voter: true, LastContact: durationpb.New(0)})
+			s.Regions.Stores = append(s.Regions.Stores, &adminv1.RegionStore{Region: name, State: "filled"})
+		}
+		switch fault {
+		case "link":
+			ApplyLinks(s, [][]string{nil, {"ap"}, {"us"}})
+		case "store":
+			s.Jobs = []*adminv1.JobHealth{{Node: "us", Problems: []*adminv1.JobProblem{{Id: jobs.RegionStore, Resource: "region/ap"}}}}
+		}
+		AddNodeLoss(p, s.GetMembers(), ApplyJobs(s, false), Separate)
+		regions.AddLosses(p, s.GetMembers(), false)
+		want := map[string]bool{lossOfNode: fault != "link", lossOfRegionalStore: fault != "store", lossOfWholeRegion: fault == ""}
+		for _, l := range p.GetLosses() {
+			if l.GetSurvivable() != want[l.GetKind()] {
+				t.Errorf("fault %q: got %v", fault, l)
+			}
+		}
+	}
 }

@@ -23,7 +23,9 @@ const (
 )
 
 type ListJobsRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The IDs of nodes. If it is not empty, the node tests its connections to them instead of listing its jobs.
+	Ping          []string `protobuf:"bytes,1,rep,name=ping,proto3" json:"ping,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -58,9 +60,18 @@ func (*ListJobsRequest) Descriptor() ([]byte, []int) {
 	return file_pontoon_checkup_v1_jobs_proto_rawDescGZIP(), []int{0}
 }
 
+func (x *ListJobsRequest) GetPing() []string {
+	if x != nil {
+		return x.Ping
+	}
+	return nil
+}
+
 type ListJobsResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Jobs          []*v1.JobHealth        `protobuf:"bytes,1,rep,name=jobs,proto3" json:"jobs,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Jobs  []*v1.JobHealth        `protobuf:"bytes,1,rep,name=jobs,proto3" json:"jobs,omitempty"`
+	// The nodes in ping that have not responded.
+	Unreachable   []string `protobuf:"bytes,2,rep,name=unreachable,proto3" json:"unreachable,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -102,14 +113,23 @@ func (x *ListJobsResponse) GetJobs() []*v1.JobHealth {
 	return nil
 }
 
+func (x *ListJobsResponse) GetUnreachable() []string {
+	if x != nil {
+		return x.Unreachable
+	}
+	return nil
+}
+
 var File_pontoon_checkup_v1_jobs_proto protoreflect.FileDescriptor
 
 const file_pontoon_checkup_v1_jobs_proto_rawDesc = "" +
 	"\n" +
-	"\x1dpontoon/checkup/v1/jobs.proto\x12\x12pontoon.checkup.v1\x1a\x1apontoon/admin/v1/job.proto\"\x11\n" +
-	"\x0fListJobsRequest\"C\n" +
+	"\x1dpontoon/checkup/v1/jobs.proto\x12\x12pontoon.checkup.v1\x1a\x1apontoon/admin/v1/job.proto\"%\n" +
+	"\x0fListJobsRequest\x12\x12\n" +
+	"\x04ping\x18\x01 \x03(\tR\x04ping\"e\n" +
 	"\x10ListJobsResponse\x12/\n" +
-	"\x04jobs\x18\x01 \x03(\v2\x1b.pontoon.admin.v1.JobHealthR\x04jobs2i\n" +
+	"\x04jobs\x18\x01 \x03(\v2\x1b.pontoon.admin.v1.JobHealthR\x04jobs\x12 \n" +
+	"\vunreachable\x18\x02 \x03(\tR\vunreachable2i\n" +
 	"\x10JobHealthService\x12U\n" +
 	"\bListJobs\x12#.pontoon.checkup.v1.ListJobsRequest\x1a$.pontoon.checkup.v1.ListJobsResponseBHZFgithub.com/pontoon-registry/pontoon/proto/pontoon/checkup/v1;checkupv1b\x06proto3"
 

@@ -28,7 +28,7 @@ const (
 //
 // JobHealthService gives other nodes of the cluster the health of a node's background jobs.
 type JobHealthServiceClient interface {
-	// ListJobs returns the jobs that run on the node. It makes no further calls.
+	// ListJobs returns the jobs that run on the node. It calls only the nodes in ping.
 	ListJobs(ctx context.Context, in *ListJobsRequest, opts ...grpc.CallOption) (*ListJobsResponse, error)
 }
 
@@ -56,7 +56,7 @@ func (c *jobHealthServiceClient) ListJobs(ctx context.Context, in *ListJobsReque
 //
 // JobHealthService gives other nodes of the cluster the health of a node's background jobs.
 type JobHealthServiceServer interface {
-	// ListJobs returns the jobs that run on the node. It makes no further calls.
+	// ListJobs returns the jobs that run on the node. It calls only the nodes in ping.
 	ListJobs(context.Context, *ListJobsRequest) (*ListJobsResponse, error)
 	mustEmbedUnimplementedJobHealthServiceServer()
 }
