@@ -94,12 +94,18 @@ func (t regions) remove(s RegionStores, store *metav1.RegionStore) error {
 	if store.GetState() == storeDraining {
 		return nil
 	}
+	isComplete := store.GetState() == storeFilled && store.GetPending().GetBlobs() == 0
+	isLast := len(s.GetStores()) == 1 && isComplete && t.tx.system.GetVersion() >= version12
 	t.startScan(store, storeDraining)
-	if countAccepting(s.GetStores()) == 0 {
+	if countAccepting(s.GetStores()) == 0 && !isLast {
 		return conflict(metav1.Noun_NOUN_STORE,
 			"region %q: no other store could take its layers: add a region first", clip(store.GetRegion()))
 	}
 	t.tx.event(&metav1.Event{Action: metav1.Action_ACTION_REMOVE_REGION_STORE, Subject: store.GetRegion()})
+	if isLast { // It becomes the store of a cluster without regions. The IDs in blobs are then ignored, as after a restore.
+		t.tx.del(prefixKey(nil, rangeRegionStores))
+		return nil
+	}
 	t.save(s)
 	return nil
 }

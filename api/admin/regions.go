@@ -21,13 +21,14 @@ type Regions interface {
 	RegionStatus(context.Context) (*adminv1.ListRegionsResponse, error)
 	// NodesLackingRegions returns the running members that do not have this node's buckets for the regions.
 	NodesLackingRegions(ctx context.Context, regions []string) []string
-	// PrepareRegion checks and marks a configured store, and returns the command that adds it.
+	// PrepareRegion checks and marks a configured store, and returns the command that adds it or declares its predecessor lost.
 	PrepareRegion(ctx context.Context, region string) (*metav1.Command, error)
 }
 
 // Inventory checks what the cluster's stores contain.
 type Inventory interface {
 	// OnlyInRegion lists the stores of the other regions, and calls visit for each of the region's layers that none of them has.
+	// d is empty for a deleted layer that is kept for backups.
 	OnlyInRegion(ctx context.Context, region string, visit func(d meta.Digest, size int64) error) (warnings []string, err error)
 	// ImportedInRegion returns the imported stores that serve layers from the region's bucket or directory.
 	ImportedInRegion(ctx context.Context, region string) ([]string, error)
@@ -141,6 +142,14 @@ func (s regionState) checkAdd(regions []string) error {
 
 func (s regionService) add(ctx context.Context, region string) error {
 	command, err := s.regions.PrepareRegion(ctx, region)
+	if step := command.GetChangeRegionStore().GetStep(); step == metav1.RegionStoreStep_REGION_STORE_STEP_LOSE {
+		var impact *adminv1.RegionImpact
+		_, impact, err = s.preview(ctx, step, region)
+		if impact.GetLayers() > 0 || len(impact.GetWarnings()) > 0 {
+			err = regionConflict("the previous store of region %s may still be needed: "+
+				"`pontoon region declare-lost %[1]s` shows the reason, and replaces it after a confirmation", region)
+		}
+	}
 	if err == nil {
 		_, err = propose(ctx, s.ledger, command)
 	}
@@ -159,6 +168,9 @@ func (s regionService) RemoveRegion(ctx context.Context, req *adminv1.RemoveRegi
 	state, impact, err := s.preview(ctx, step, region)
 	if err != nil {
 		return nil, err
+	}
+	if len(state.rows.GetStores()) == 1 {
+		return s.removeLast(ctx, state, req)
 	}
 	store := state.store(region)
 	if len(state.imported) > 0 {
@@ -192,6 +204,25 @@ func (s regionService) RemoveRegion(ctx context.Context, req *adminv1.RemoveRegi
 		_, err = propose(ctx, s.ledger, changeRegion(step, region, state.rows.Named(region).GetId()))
 	}
 	return &adminv1.RemoveRegionResponse{Impact: impact}, err
+}
+
+// removeLast returns the cluster to a single store, which stays in use.
+func (s regionService) removeLast(
+	ctx context.Context, state regionState, req *adminv1.RemoveRegionRequest,
+) (_ *adminv1.RemoveRegionResponse, err error) {
+	region := req.GetRegion()
+	hasOtherNodes := func(other *adminv1.RegionStore) bool { return other.GetRegion() != region && len(other.GetNodes()) > 0 }
+	switch {
+	case slices.ContainsFunc(state.report.GetStores(), hasOtherNodes): // They would use their outdated stores again.
+		err = regionConflict("region %s has the last store, but other regions still have nodes: remove them from the cluster first", region)
+	case !req.GetForce():
+		err = field.See(regionConflict("region %s has the last store: removing the region turns regional stores off", region), "force")
+	case !req.GetDryRun():
+		id := state.rows.Named(region).GetId()
+		_, err = propose(ctx, s.ledger, changeRegion(metav1.RegionStoreStep_REGION_STORE_STEP_REMOVE, region, id))
+	}
+	const advice = "do NOT delete the store, which stays in use: on every node, name it in the storage section, and delete `regions`"
+	return &adminv1.RemoveRegionResponse{Impact: &adminv1.RegionImpact{Warnings: []string{advice}}}, err
 }
 
 func (s regionService) DeclareRegionLost(
@@ -228,7 +259,7 @@ func (s regionService) preview(
 	ctx context.Context, step metav1.RegionStoreStep, region string,
 ) (regionState, *adminv1.RegionImpact, error) {
 	state, err := s.read(ctx, changeRegion(step, region, 0))
-	if err != nil {
+	if err != nil || len(state.rows.GetStores()) == 1 { // The last store is never released.
 		return state, nil, err
 	}
 	impact := &adminv1.RegionImpact{}
@@ -300,7 +331,7 @@ func (s regionService) addLayers(ctx context.Context, impact *adminv1.RegionImpa
 func addImpact(impact *adminv1.RegionImpact, v *meta.View, d meta.Digest, size int64) error {
 	impact.Layers++
 	impact.Bytes += size
-	if impact.GetMoreImages() {
+	if d == "" || impact.GetMoreImages() {
 		return nil
 	}
 	images, more, err := v.AffectedImages(d, maxImpactImages)

@@ -25,6 +25,8 @@ type Region struct {
 	Archive blobs.Archive
 	// Owns must return nil before objects are deleted (GC-9).
 	Owns func(context.Context) error
+	// ReadOnly is true if the store is being removed or rejects writes. It then receives objects only if all regions are ReadOnly.
+	ReadOnly bool
 }
 
 // Regional is a blobs.Archive that keeps each object in every region (BACKUP-9). It writes to all available regions, and reads
@@ -51,7 +53,17 @@ var (
 	errRegionGone = fmt.Errorf("the store has stopped responding: %w", blobs.ErrUnavailable)
 )
 
-func (r Region) is(other Region) bool { return r.Name == other.Name && r.ID == other.ID }
+func (r Region) is(other Region) bool {
+	return r.Name == other.Name && r.ID == other.ID && r.ReadOnly == other.ReadOnly
+}
+
+// writable returns the regions that receive objects.
+func writable(regions []Region) []Region {
+	if targets := slices.DeleteFunc(slices.Clone(regions), func(r Region) bool { return r.ReadOnly }); len(targets) > 0 {
+		return targets
+	}
+	return regions
+}
 
 // call runs fn, and cancels it when the region becomes unavailable, because a request to such a store can hang for minutes.
 func (a *Regional) call(ctx context.Context, r Region, fn func(context.Context) error) error {
@@ -87,7 +99,7 @@ func (a *Regional) callAll(ctx context.Context, regions []Region, fn func(contex
 
 // Put implements blobs.Archive. The nearest region that accepts writes decides whether the object exists.
 func (a *Regional) Put(ctx context.Context, name string, body []byte) error {
-	regions := a.Available(ctx)
+	regions := writable(a.Available(ctx))
 	var failed error
 	for i, r := range regions {
 		err := a.call(ctx, r, func(ctx context.Context) error { return r.Archive.Put(ctx, name, body) })

@@ -94,8 +94,8 @@ func containsAll(set, regions []Region) bool {
 	return !slices.ContainsFunc(regions, func(r Region) bool { return !slices.ContainsFunc(set, r.is) })
 }
 
-// equalize copies the objects that the nearest region lacks to it, and then its objects to the others. writing is true if it
-// has skipped a snapshot that is still being written.
+// equalize copies the objects that the nearest writable region lacks to it, and then its objects to the others. writing is true
+// if it has skipped a snapshot that is still being written.
 func (a *Regional) equalize(ctx context.Context, k *Keeper, keys crypt.Keys, regions []Region) (writing bool, err error) {
 	if len(regions) < 2 {
 		return false, nil
@@ -108,7 +108,8 @@ func (a *Regional) equalize(ctx context.Context, k *Keeper, keys crypt.Keys, reg
 	if latest := s.latest(); latest != nil {
 		skipped.latest, _ = parseName(latest.GetName() + manifestName)
 	}
-	hub, others := regions[0], regions[1:]
+	targets := writable(regions)
+	hub, others := targets[0], targets[1:]
 	transfer := func(ctx context.Context, from, to Region) error {
 		if err := to.Owns(ctx); err != nil { // A damaged copy is deleted.
 			return err
@@ -116,7 +117,7 @@ func (a *Regional) equalize(ctx context.Context, k *Keeper, keys crypt.Keys, reg
 		return Copier{From: from.Archive, To: to.Archive, ClusterID: s.clusterID, Keys: keys, skipped: skipped}.copyNeeded(ctx, s)
 	}
 	var errs []error
-	for _, r := range others { // One at a time, so that each object is fetched once.
+	for _, r := range slices.DeleteFunc(slices.Clone(regions), hub.is) { // One at a time, so that each object is fetched once.
 		errs = append(errs, a.call(ctx, r, func(ctx context.Context) error { return transfer(ctx, r, hub) }))
 	}
 	errs = append(errs, a.callAll(ctx, others, func(ctx context.Context, r Region) error { return transfer(ctx, hub, r) })...)

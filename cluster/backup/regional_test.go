@@ -22,6 +22,7 @@ type testRegion struct {
 	faults *blobstest.FaultyArchive
 	// down is true while the region is known to be unavailable, and foreign while another cluster owns its store.
 	down, foreign atomic.Bool
+	readOnly      atomic.Bool
 	unreadable    atomic.Pointer[string]
 }
 
@@ -68,7 +69,7 @@ func withRegions(t *testing.T, fn func(*testing.T, *regionalFixture)) {
 func (f *regionalFixture) available(context.Context) (all []Region) {
 	for i := range f.regions {
 		if r := &f.regions[i]; !r.down.Load() {
-			all = append(all, Region{Name: fmt.Sprint(i), Archive: r.faults, Owns: r.owns})
+			all = append(all, Region{Name: fmt.Sprint(i), Archive: r.faults, Owns: r.owns, ReadOnly: r.readOnly.Load()})
 		}
 	}
 	return all
@@ -322,4 +323,23 @@ func TestAFollowerThatWasCutOffLeavesNoGapInAnotherRegion(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestAReadOnlyRegionIsOnlyASource(t *testing.T) {
+	withRegions(t, func(t *testing.T, f *regionalFixture) {
+		f.regions[1].down.Store(true)
+		f.regions[2].down.Store(true)
+		f.write(1)
+		time.Sleep(5 * time.Second)
+		f.regions[0].faults.Set(blobstest.Fault{Action: "put", Wait: make(chan struct{})})
+		f.regions[0].readOnly.Store(true)
+		f.regions[1].down.Store(false)
+		f.regions[2].down.Store(false)
+		f.write(2)
+		time.Sleep(10 * time.Second)
+		f.expectCurrent(1, 2)
+		if f.Pending(t.Context()) {
+			t.Error("copies are pending")
+		}
+	})
 }

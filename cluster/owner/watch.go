@@ -356,7 +356,7 @@ func (w *Watch) setResult(result checkResult) {
 	}
 	switch {
 	case result.problem != "" && (before == nil || before.problem != result.problem):
-		w.log.Error("this node is not ready, and does not accept or serve layers: " + result.problem)
+		w.log.Error("this node does not read or write layers in its store: " + result.problem)
 	case result.problem == "" && before != nil && before.problem != "":
 		w.log.Info("the store holds the cluster's layers: this node serves layers again")
 	}

@@ -44,6 +44,7 @@
 //     Once it is replaced, no node uses it.
 //   - REGION-7: an older copy of a store gets the layers that it lacks. A region's nodes list its store when they start and when it
 //     returns, and every node lists a store that fails a sample. A node stops using a store that the repair does not reach.
+//   - REGION-8: the leader copies the deleted layers that are kept for backups to every store. A removal waits for that.
 //
 // # Non-guarantees
 //

@@ -62,6 +62,14 @@ type ListedLayer struct {
 // ListCopies compares the layers that the local state has under storeName with the keys and sizes in the stores. It calls visit for
 // each page of layers, and stops at its first error. Its memory does not depend on the number of intact layers.
 func ListCopies(ctx context.Context, ledger meta.Ledger, storeName string, stores []*Listing, visit func([]ListedLayer) error) error {
+	read := func(after string) ([]ListedLayer, string, error) { return readLayers(ctx, ledger, storeName, after) }
+	return listPages(ctx, ledger, read, stores, visit)
+}
+
+// pageReader returns the layers after a key, in key order. next is empty after the last page.
+type pageReader func(after string) (page []ListedLayer, next string, err error)
+
+func listPages(ctx context.Context, ledger meta.Ledger, read pageReader, stores []*Listing, visit func([]ListedLayer) error) error {
 	suspects, err := readSuspects(ctx, ledger)
 	if err != nil {
 		return err
@@ -78,7 +86,7 @@ func ListCopies(ctx context.Context, ledger meta.Ledger, storeName string, store
 		s.next = next
 	}
 	for after := ""; ; {
-		page, next, err := readLayers(ctx, ledger, storeName, after)
+		page, next, err := read(after)
 		if err != nil {
 			return err
 		}

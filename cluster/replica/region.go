@@ -66,6 +66,7 @@ type Regions struct {
 	// limited has the configured rate limit.
 	limited   *paced.Reader
 	downloads downloads
+	kept      keptLayers
 	// leads is true while Lead runs.
 	leads atomic.Bool
 	// Counters for metrics.
@@ -128,6 +129,9 @@ type RegionStore struct {
 }
 
 func (s RegionStore) accepts() bool { return meta.Accepts(&metav1.RegionStore{State: s.State}) }
+
+// Writable reports whether the store should receive copies, and has passed its last probes.
+func (s RegionStore) Writable() bool { return s.accepts() && s.Err == nil && s.WriteErr == nil }
 
 // Home returns this node's region.
 func (r *Regions) Home() string { return r.cfg.Home }

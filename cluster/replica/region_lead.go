@@ -28,6 +28,7 @@ const (
 )
 
 // Prepare checks a region's store and writes its markers. It returns the command that adds the store to the cluster.
+// If the region's entry has been changed to an empty store, the command declares the old store lost, which starts the refill.
 func (r *Regions) Prepare(ctx context.Context, region string) (*metav1.Command, error) {
 	if r.watched[region] == nil {
 		return nil, storeError(region, errNotConfigured)
@@ -44,6 +45,9 @@ func (r *Regions) Prepare(ctx context.Context, region string) (*metav1.Command, 
 	}
 	// A store with recorded copies is not marked again, because a missing marker means that it has lost them.
 	row := stores.Named(region)
+	if len(stores.GetStores()) > 1 && meta.Accepts(row) && r.isMovedToEmptyStore(ctx, row) {
+		return r.change(region, row.GetId(), metav1.RegionStoreStep_REGION_STORE_STEP_LOSE), nil
+	}
 	command := r.change(region, row.GetId(), metav1.RegionStoreStep_REGION_STORE_STEP_ADD)
 	if err == nil && isUnclaimed(row) {
 		command.GetChangeRegionStore().MarkerId, err = r.mark(ctx, region, true)
@@ -52,6 +56,16 @@ func (r *Regions) Prepare(ctx context.Context, region string) (*metav1.Command, 
 		return nil, err
 	}
 	return command, nil
+}
+
+// isMovedToEmptyStore reports whether this node's entry for a row names another location, which has no marker.
+func (r *Regions) isMovedToEmptyStore(ctx context.Context, row *metav1.RegionStore) bool {
+	store := r.watched[row.GetRegion()]
+	if store.Location == row.GetLocation() {
+		return false
+	}
+	found := store.probe(ctx)
+	return found.err == nil && found.marker == regionMarker{}
 }
 
 // isUnclaimed reports whether a row, which may be nil, has no store yet or has lost its store.
@@ -150,6 +164,8 @@ func (r *Regions) Lead(ctx context.Context) error {
 		}
 	}
 	wg.Go(func() { runStep(ctx, "start the refill of lost stores", r.claimLostStores) })
+	r.kept.compared.Store(nil)
+	wg.Go(func() { runStep(ctx, "copy the deleted layers that backups need", r.copyKeptLayers) })
 	check := &removalCheck{Regions: r}
 	wg.Go(func() {
 		runStep(ctx, "remove stores", func(ctx context.Context) error { return r.scan(ctx, check.mayAdvance) })
@@ -269,6 +285,7 @@ func (r *Regions) checkNoImports(ctx context.Context, region string) error {
 // removalMustWait reports whether a draining store may be needed although its layers have other recorded copies (REGION-4). A store
 // that is unusable may be destroyed. Check and the job that copies the backups report the causes.
 func (r *Regions) removalMustWait(ctx context.Context) bool {
-	isUncertain := func(s RegionStore) bool { return errors.Is(s.Err, errNotProbed) || (s.accepts() && s.Err != nil) }
-	return slices.ContainsFunc(r.Stores(ctx), isUncertain) || r.cfg.BackupsPending(ctx)
+	isUncertain := func(s RegionStore) bool { return errors.Is(s.Err, errNotProbed) || (s.accepts() && !s.Writable()) }
+	stores := r.Stores(ctx)
+	return slices.ContainsFunc(stores, isUncertain) || !r.kept.covers(stores) || r.cfg.BackupsPending(ctx)
 }

@@ -138,6 +138,9 @@ func (r *Regions) evaluate(v *meta.View, row *metav1.RegionStore, p *probeResult
 		return nil
 	case p.err != nil:
 		return p.err
+	case p.marker == regionMarker{} && r.watched[row.GetRegion()].Location != row.GetLocation():
+		return fmt.Errorf("it lacks the marker %s: check its settings and mount; if it replaces %s, run `pontoon region add %s`",
+			regionMarkerName, row.GetLocation(), row.GetRegion())
 	case p.marker == regionMarker{}:
 		return fmt.Errorf("it lacks the marker %s: check its settings and mount; "+
 			"if it was emptied, see `pontoon region declare-lost --help`", regionMarkerName)

@@ -141,6 +141,9 @@ func (a *app) writeStepsAfterRecovery(c *config.Config, r *cluster.Recovery) err
 	if c.Replica.Configured() {
 		_, _ = fmt.Fprintln(w, "  pontoon storage claim-replica")
 	}
+	if len(c.Regions) > 1 {
+		_, _ = fmt.Fprintln(w, "Pushes may need two usable stores. If only one is left, see `pontoon region declare-lost --help`.")
+	}
 	return nil
 }
 

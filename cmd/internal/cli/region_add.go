@@ -17,7 +17,8 @@ func newRegionAdd(a *app) *cobra.Command {
 		Long: "Add stores that every node lists in its regions setting. The first use must include the region whose store has the\n" +
 			"layers. A store is used at once, and filled in the background. Once three stores are filled, a push is acknowledged\n" +
 			"only when two regions have its layers.\n\n" +
-			"Adding a store again changes nothing, except that it cancels its removal, or refills it if it was declared lost.",
+			"Adding a store again changes nothing, except that it cancels its removal, or refills it if it was declared lost\n" +
+			"or its entry now names another, empty location.",
 		Example: "  pontoon region add eu us ap --wait 1h", Args: rangeArgs(1, meta.MaxRegionStores),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			req := &adminv1.AddRegionsRequest{Regions: args, Force: force}

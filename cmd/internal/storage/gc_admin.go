@@ -65,8 +65,13 @@ func (g *Collector) CheckRelease(ctx context.Context) error {
 func (g *Collector) Verify(
 	ctx context.Context, markLost bool, by *metav1.Envelope, yield func(*adminv1.VerifyStoreResponse) error,
 ) error {
-	if err := g.owner.requireClusterStore(ctx, "verify"); err != nil { // in the wrong store, every layer would be reported missing
-		return err
+	// In the wrong store, every layer would be reported missing. An unusable regional store is reported as unchecked instead.
+	stores := g.member.RegionalStores(ctx)
+	usesHome := len(stores) == 0 || stores[0].Region == g.member.Regions.Home()
+	if usesHome {
+		if err := g.owner.requireClusterStore(ctx, "verify"); err != nil {
+			return err
+		}
 	}
 	if markLost {
 		if err := g.owner.checkCanMarkLost(ctx); err != nil { // layers missing from another cluster's bucket are not lost (BLOB-7)
@@ -78,7 +83,7 @@ func (g *Collector) Verify(
 	if err != nil {
 		return err
 	}
-	findings, err := g.member.Stores.Primary().inspect(ctx, g.cfg.Uploads)
+	findings, err := g.member.allStores(ctx)[0].store.inspect(ctx, g.cfg.Uploads)
 	if err != nil {
 		return fmt.Errorf("inspect the bucket: %w", err)
 	}

@@ -1,6 +1,7 @@
 package storage
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -108,7 +109,35 @@ func (in *Inventory) OnlyInRegion(ctx context.Context, region string, visit func
 			warnings = append(warnings, "the store of another region is in the same bucket: do NOT delete the bucket")
 		}
 	}
-	return warnings, err
+	if err != nil || in.member.Regions == nil {
+		return warnings, err
+	}
+	more, err := in.neededByBackups(ctx, region, visit)
+	return append(warnings, more...), err
+}
+
+// neededByBackups is the part of OnlyInRegion for the layers that no image uses any more.
+func (in *Inventory) neededByBackups(ctx context.Context, region string, visit func(meta.Digest, int64) error) ([]string, error) {
+	var warnings []string
+	sizes, unknown, err := in.member.Regions.KeptOnlyIn(ctx, region)
+	for _, size := range sizes {
+		err = cmp.Or(err, visit("", size))
+	}
+	if n := int64(len(sizes)) + unknown; n > 0 {
+		warnings = append(warnings, "older backups may need "+units.Count(n, "deleted layer")+" that no other usable store has: "+
+			"if the store is intact, keep it in use until the leader has made the copies")
+	}
+	rows, readErr := readLocal(ctx, in.member.node, (*meta.View).AdoptedStores)
+	for _, row := range rows {
+		isInRegion := func(old config.OldStoreConfig) bool {
+			return old.Name == row.Name && in.regionContains(ctx, region, old.Storage, "")
+		}
+		if row.Stay.Backup != "" && !row.IsGone && slices.ContainsFunc(in.cfg.Stores, isInRegion) {
+			warnings = append(warnings, fmt.Sprintf("backup %s needs the imported store %s, which is in this store: "+
+				"do NOT delete it until `pontoon import status` shows it as no longer needed", row.Stay.Backup, row.Name))
+		}
+	}
+	return warnings, cmp.Or(err, readErr)
 }
 
 // CanReadRegion implements admin.Inventory.

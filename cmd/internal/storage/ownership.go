@@ -187,13 +187,13 @@ func (o *Ownership) RegionCheck(region string) func(context.Context) error {
 }
 
 // claimStore makes this cluster the owner of a regional store, unless it is already. The store must have no owner, or belong to
-// the cluster from which this one was restored and has taken over.
+// the cluster from which this one was restored or recovered, and has taken over.
 func (o *Ownership) claimStore(ctx context.Context, s *Store) error {
-	var restored *metav1.Restored
+	var system *metav1.System
 	var index uint64
-	err := o.ledger.View(ctx, meta.Read{}, func(v *meta.View) error {
-		system, err := v.System()
-		restored, index = system.GetRestored(), v.Index()
+	err := o.ledger.View(ctx, meta.Read{}, func(v *meta.View) (err error) {
+		index = v.Index()
+		system, err = v.System()
 		return err
 	})
 	if err != nil {
@@ -204,14 +204,14 @@ func (o *Ownership) claimStore(ctx context.Context, s *Store) error {
 	if err != nil || seen.Held == nil {
 		return err
 	}
-	if err := o.checkClaim(ctx, s, seen, restored.GetClusterId()); err != nil {
+	if err := o.checkClaim(ctx, s, seen, system); err != nil {
 		return err
 	}
-	adoption, err := mark.JudgeAdoption(ctx, seen.Ownership.Cluster, restored)
+	adoption, err := mark.JudgeAdoption(ctx, seen.Ownership.Cluster, system.GetRestored())
 	if err != nil {
 		return err
 	}
-	// The store never gets the layers that were marked for deletion before index, so a restore must not rely on them (GC-9).
+	// The store may lack the layers that were marked for deletion before index, so a restore must not rely on them (GC-9).
 	if _, err = mark.Adopt(ctx, adoption, index); err != nil {
 		return err
 	}
@@ -220,7 +220,11 @@ func (o *Ownership) claimStore(ctx context.Context, s *Store) error {
 }
 
 // checkClaim returns an error if another cluster may be using a store.
-func (o *Ownership) checkClaim(ctx context.Context, s *Store, seen owner.MarkSeen, predecessor string) error {
+func (o *Ownership) checkClaim(ctx context.Context, s *Store, seen owner.MarkSeen, system *metav1.System) error {
+	predecessor := system.GetRestored().GetClusterId()
+	if seen.Ownership.Cluster == system.GetClusterId() && seen.Ownership.Incarnation < system.GetIncarnation() {
+		predecessor = system.GetClusterId()
+	}
 	reject := func(reason string) error {
 		return meta.Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_STORE, "%s cannot be used: %s", s.Location, reason)
 	}
@@ -242,7 +246,7 @@ func (o *Ownership) checkClaim(ctx context.Context, s *Store, seen owner.MarkSee
 	}
 	err := o.CheckOwner(ctx)
 	if errors.Is(err, owner.ErrNotOwner) { // This cluster may be a drill, next to the original.
-		return reject("it belongs to the cluster of the backup. If that is permanently gone, run `pontoon gc take-ownership --from " +
+		return reject("it belongs to the original cluster. If that is permanently gone, run `pontoon gc take-ownership --from " +
 			predecessor + "` first")
 	}
 	return err

@@ -83,7 +83,10 @@ func (m *Member) checkHomeStore(ctx context.Context, marked bool) (decided bool,
 	switch several := len(stores.GetStores()) > 1; {
 	case !stores.Enabled():
 		return false, ""
-	case m.Regions == nil && (several || stores.WithID(0) == nil):
+	case m.Regions == nil && !several && stores.WithID(0) == nil:
+		return true, fmt.Sprintf("the cluster uses the store of region %s: add `regions` to this node's settings, and restart it; "+
+			"if the storage section names that store, run `pontoon region remove %[1]s --force` instead", stores.GetStores()[0].GetRegion())
+	case m.Regions == nil && several:
 		return true, "the cluster has regional stores: add the list `regions` to this node's settings, and restart it"
 	case m.Regions != nil && home == nil:
 		return true, fmt.Sprintf("the store of region %s is not part of the cluster: run `pontoon region add %[1]s`", region)

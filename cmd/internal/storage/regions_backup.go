@@ -13,7 +13,9 @@ func (m *Member) openRegionalArchive(home blobs.Archive) blobs.Archive {
 	archive := &backup.Regional{Logger: m.log, Available: func(ctx context.Context) (all []backup.Region) {
 		for _, s := range m.RegionalStores(ctx) {
 			if s.Err == nil {
-				all = append(all, backup.Region{Name: s.Region, ID: s.ID, Archive: s.Archive, Owns: m.Owner.RegionCheck(s.Region)})
+				all = append(all, backup.Region{
+					Name: s.Region, ID: s.ID, Archive: s.Archive, Owns: m.Owner.RegionCheck(s.Region), ReadOnly: !s.Writable(),
+				})
 			}
 		}
 		if len(all) == 0 {

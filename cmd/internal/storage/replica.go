@@ -92,10 +92,16 @@ func (m *Member) WatchReplica(ctx context.Context, a Roles) error {
 }
 
 // CheckSameStore is the readiness check of the primary store's identity. If no node has the right store, a node with a
-// replica stays ready, because it serves pulls from there.
+// replica stays ready, because it serves pulls from there. So does a node of an added region that can use another region's store.
 func (m *Member) CheckSameStore(ctx context.Context) error {
 	if m.Stores.HasReplica() && m.Identity.Alone() {
 		return nil
+	}
+	if _, found := m.substituteStore(ctx); found && m.Identity.Problem() != "" {
+		stores, _ := readLocal(ctx, m.node, regionStoresOf) // Another check reports an unreadable state.
+		if stores.Named(m.Regions.Home()) != nil {
+			return nil
+		}
 	}
 	return m.Identity.Ready(ctx)
 }

@@ -15,21 +15,30 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// regionLocations returns Site.Location by region. It changes when a store is replaced or has been filled.
-func (k *Checks) regionLocations(ctx context.Context) map[string]string {
-	locations := map[string]string{}
+// regionLocation changes when a store is replaced or has been filled, and when it starts or stops receiving backups.
+type regionLocation struct {
+	// name is Site.Location.
+	name       string
+	hasBackups bool
+}
+
+// regionLocations returns the locations by region.
+func (k *Checks) regionLocations(ctx context.Context) map[string]regionLocation {
+	locations := map[string]regionLocation{}
 	for _, s := range k.storage.RegionalStores(ctx) {
-		locations[s.Region] = fmt.Sprint(s.ID, s.State)
+		hasBackups := s.State != metav1.RegionStoreState_REGION_STORE_STATE_DRAINING && s.WriteErr == nil
+		locations[s.Region] = regionLocation{fmt.Sprint(s.ID, s.State), hasBackups}
 	}
 	return locations
 }
 
 // addRegionSites adds the regional stores to a verification. Layers and backups are separate sites, because different jobs copy them.
-func (k *Checks) addRegionSites(c *verification.Config, locations map[string]string) {
+func (k *Checks) addRegionSites(c *verification.Config, locations map[string]regionLocation) {
 	for _, region := range slices.Sorted(maps.Keys(locations)) {
-		c.Regions = append(c.Regions, k.regionLayers(region, locations[region]))
-		if c.Primary != nil && storage.BackupsFollowLayers(k.cfg) && k.storage.Stores.Regional[region] != nil {
-			c.Regions = append(c.Regions, k.regionBackups(region, locations[region]))
+		c.Regions = append(c.Regions, k.regionLayers(region, locations[region].name))
+		hasBackups := storage.BackupsFollowLayers(k.cfg) && locations[region].hasBackups
+		if c.Primary != nil && hasBackups && k.storage.Stores.Regional[region] != nil {
+			c.Regions = append(c.Regions, k.regionBackups(region, locations[region].name))
 		}
 	}
 	if c.Primary != nil && len(locations) > 0 {
@@ -59,7 +68,11 @@ func (k *Checks) regionLayers(region, location string) *verification.Site {
 		},
 		Open: func(ctx context.Context) (uint64, error) { return 0, k.checkRegionUsable(ctx, region) },
 		Lag: func(ctx context.Context) (time.Duration, error) {
-			return 0, cmp.Or(k.checkRegionUsable(ctx, region), k.checkScrubReads(ctx))
+			err := cmp.Or(k.checkRegionUsable(ctx, region), k.checkScrubReads(ctx))
+			if err == nil && k.storage.Regions.KeptLayersPending() {
+				err = fmt.Errorf("%w: the layers of older backups are being copied between the regions", verification.ErrPending)
+			}
+			return 0, err
 		},
 	}
 }

@@ -1,0 +1,194 @@
+package replica
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	digest "github.com/opencontainers/go-digest"
+	"golang.org/x/sync/errgroup"
+
+	"github.com/pontoon-registry/pontoon/blobs/paced"
+	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/health"
+)
+
+const (
+	// keptInterval is how often the kept layers are compared while no store changes.
+	keptInterval = 24 * time.Hour
+	// concurrentKept limits the kept layers that are copied at once.
+	concurrentKept = 4
+)
+
+// keptLayers is the leader's progress with the deleted layers that are kept for backups (REGION-8). The state has neither their
+// digests nor records of their copies, so they are found by listing the stores.
+type keptLayers struct {
+	// compared is the summary of the stores at the start of the last successful comparison, or nil.
+	compared atomic.Pointer[string]
+	// pending is true from when a copy is found missing until a comparison succeeds.
+	pending atomic.Bool
+	// due is the time of the next comparison. Only copyKeptLayers uses it.
+	due time.Time
+}
+
+// summarize returns a text that changes when a store may have missed a kept layer, or may offer one.
+func summarize(stores []RegionStore) string {
+	states := map[uint64]string{}
+	for _, s := range stores {
+		states[s.ID] = fmt.Sprint(s.State, s.Err == nil, s.WriteErr == nil)
+	}
+	return fmt.Sprint(states)
+}
+
+func (k *keptLayers) covers(stores []RegionStore) bool {
+	compared := k.compared.Load()
+	return compared != nil && *compared == summarize(stores)
+}
+
+// KeptLayersPending reports whether Lead has found that a store lacks a deleted layer that backups need.
+func (r *Regions) KeptLayersPending() bool { return r.kept.pending.Load() }
+
+// listKept calls visit concurrently for each kept layer, with the number of the stores that have it. It continues after an error
+// of visit.
+func (r *Regions) listKept(ctx context.Context, stores []*Listing, visit func(ListedLayer) error) error {
+	read := func(after string) (page []ListedLayer, next string, err error) {
+		err = r.localView(ctx, func(v *meta.View) error {
+			rows, last, done, err := v.Condemned(r.cfg.StoreName, after, pageSize)
+			if !done {
+				next = last
+			}
+			for _, row := range rows {
+				if row.Stay.Backup != "" {
+					page = append(page, ListedLayer{Layer: paced.Layer{Key: row.Key, Size: row.GetSize()}})
+				}
+			}
+			return err
+		})
+		return page, next, err
+	}
+	var visits errgroup.Group
+	visits.SetLimit(concurrentKept)
+	err := listPages(ctx, r.cfg.Ledger, read, stores, func(page []ListedLayer) error {
+		health.Progress(ctx)
+		for _, l := range page {
+			visits.Go(func() error { return visit(l) })
+		}
+		return nil
+	})
+	return cmp.Or(err, visits.Wait())
+}
+
+// KeptOnlyIn returns the sizes of the kept layers that only a region's store has. unknown counts those that no other store has,
+// while that store cannot be read.
+func (r *Regions) KeptOnlyIn(ctx context.Context, region string) (sizes []int64, unknown int64, err error) {
+	var others []*Listing
+	own := RegionStore{Err: errNotConfigured}
+	for _, s := range r.Stores(ctx) {
+		if s.Region == region {
+			own = s
+		} else {
+			others = append(others, &Listing{Store: s.Blobs, Err: s.Err})
+		}
+	}
+	var mu sync.Mutex
+	err = r.listKept(ctx, others, func(l ListedLayer) error {
+		if l.Found > 0 {
+			return nil
+		}
+		absent, err := false, own.Err
+		if err == nil {
+			absent, err = isAbsent(ctx, own.Blobs, l.Layer)
+		}
+		mu.Lock()
+		defer mu.Unlock()
+		if err != nil {
+			unknown++
+		} else if !absent {
+			sizes = append(sizes, l.Size)
+		}
+		return nil
+	})
+	return sizes, unknown, err
+}
+
+// copyKeptLayers copies the kept layers to the usable stores that lack them, if a comparison is due.
+func (r *Regions) copyKeptLayers(ctx context.Context) error {
+	stores := r.Stores(ctx)
+	if r.kept.covers(stores) && time.Now().Before(r.kept.due) {
+		return nil
+	}
+	r.kept.compared.Store(nil)
+	summary := summarize(stores)
+	stores = slices.DeleteFunc(stores, func(s RegionStore) bool { return s.Err != nil })
+	var targets []*Listing
+	for _, s := range stores {
+		if s.Writable() {
+			targets = append(targets, &Listing{Store: s.Blobs})
+		}
+	}
+	if len(stores) > 1 {
+		err := r.listKept(ctx, targets, func(l ListedLayer) error {
+			if l.Found == len(targets) {
+				return nil
+			}
+			if summarize(r.Stores(ctx)) != summary { // Start again, instead of waiting for a failed store.
+				return errBackOff
+			}
+			return r.spreadKept(ctx, stores, l.Layer)
+		})
+		if err != nil {
+			return err
+		}
+	}
+	r.kept.compared.Store(&summary)
+	r.kept.pending.Store(false)
+	r.kept.due = time.Now().Add(keptInterval)
+	return nil
+}
+
+// spreadKept copies a kept layer to the stores that lack it. A layer that was lost before its deletion has no source.
+func (r *Regions) spreadKept(ctx context.Context, stores []RegionStore, l paced.Layer) (failures error) {
+	var sources, targets []RegionStore
+	for _, s := range stores {
+		switch absent, err := isAbsent(ctx, s.Blobs, l); {
+		case err != nil:
+			return storeError(s.Region, err)
+		case !absent:
+			sources = append(sources, s)
+		case s.Writable():
+			targets = append(targets, s)
+		}
+	}
+	for _, to := range targets {
+		var err error
+		for _, from := range sources {
+			r.kept.pending.Store(true)
+			if err = r.copyKept(ctx, to, from, l); err == nil {
+				break
+			}
+		}
+		failures = cmp.Or(failures, err)
+	}
+	return failures
+}
+
+// copyKept reads a layer twice. The first read computes the digest with which the second detects damage in transit.
+func (r *Regions) copyKept(ctx context.Context, to, from RegionStore, l paced.Layer) error {
+	l.Digest = digest.FromBytes(nil).String()
+	err := r.limited.Verify(ctx, from.Blobs, l)
+	if mismatch := new(paced.MismatchError); errors.As(err, &mismatch) {
+		l.Digest, err = mismatch.Computed, nil
+	}
+	if err == nil {
+		err = r.limited.CopyKey(ctx, to.Keys, from.Blobs, l)
+	}
+	if err != nil {
+		return fmt.Errorf("copy %s from region %s to %s: %w", l.Key, from.Region, to.Region, err)
+	}
+	return nil
+}
