@@ -57,7 +57,7 @@ func (ev *evaluator) evaluatePull(rules []admissionRule, tag string, d Digest, b
 	var failed []Ruling
 	projectBudget := maxFindingsRead
 	for _, rule := range rules {
-		matches := appliesToAnyTag(rule, tags)
+		matches := appliesToAnyTag(rule, tags) || (tag == "" && ev.revokedUnderFormerTag(rule, d))
 		if !matches && !cut {
 			continue
 		}
@@ -72,13 +72,34 @@ func (ev *evaluator) evaluatePull(rules []admissionRule, tag string, d Digest, b
 			failed = append(failed, r)
 		}
 	}
-	if (len(failed) > 0 || p.FailOpen != "") && ev.isAttachment(d) {
+	if (len(failed) > 0 || p.FailOpen != "") && ev.isAttachment(d) && (ev.system.GetVersion() < version12 || !ev.isDetached(d)) {
 		return Pull{Evaluated: true}
 	}
 	if len(failed) > 0 {
 		p.report(ev.repository+"@"+d.String(), failed)
 	}
 	return p
+}
+
+// CheckSource returns the error with which a pull of a promotion's image or of one of its platforms would fail at a wall time. mayPush is
+// true if the caller may push to the source, which exempts it from policies.
+func (p Promotion) CheckSource(v *View, mayPush bool, now int64) error {
+	if v.system.GetVersion() < version12 {
+		return nil
+	}
+	platforms, _ := v.leaves(p.From, p.Digest)
+	for _, d := range slices.Compact(append([]Digest{p.Digest}, platforms...)) {
+		if err := v.Proxies().UpstreamDenial(p.From, d); err != nil {
+			return err
+		}
+		if mayPush {
+			continue
+		}
+		if pull, err := v.JudgePullOf(p.From, "", d, v.body(d), now); err != nil || pull.Refusal != nil {
+			return cmp.Or(err, pull.Refusal)
+		}
+	}
+	return v.err
 }
 
 // RulingsByDigest is like Rulings, but evaluates only the rules that apply to a pull of the manifest by digest.
@@ -90,7 +111,7 @@ func (v *View) RulingsByDigest(repository string, d Digest, now int64) (all []Ru
 	}
 	tags, cut := ev.tagsOfPull(rules, "", d)
 	for _, rule := range rules {
-		if cut || appliesToAnyTag(rule, tags) {
+		if cut || appliesToAnyTag(rule, tags) || ev.revokedUnderFormerTag(rule, d) {
 			all = append(all, ev.ruling(rule, d))
 		}
 	}
@@ -180,6 +201,18 @@ func (ev *evaluator) isAttachment(d Digest) bool {
 	}
 	// Clients without the referrers API keep an index of referrers under a tag.
 	return slices.ContainsFunc(ev.tagsOf(ev.repository, d, 1), func(tag string) bool { return SubjectOfTag(tag) != "" }) && !ev.disguised(d)
+}
+
+// isDetached reports whether a manifest has no subject and no index, and never had a fallback tag. Its media types alone do not make it an
+// attachment. A pull-through cache may have an attachment without its tag or index.
+func (ev *evaluator) isDetached(d Digest) bool {
+	row, l := ev.manifest(ev.repository, d), ev.life(ev.repository)
+	if row == nil || len(row.GetSubject()) > 0 || len(ev.parents(ev.repository, d, 1)) > 0 ||
+		isCached(ev.rows.repository(ev.repository)) || lacksFormerTags(ev.system, l) {
+		return false
+	}
+	return !slices.ContainsFunc(ev.tagsOf(ev.repository, d, tagsAtPull), func(tag string) bool { return SubjectOfTag(tag) != "" }) &&
+		!slices.ContainsFunc(ev.formerTags(l, d), func(v Value) bool { return SubjectOfTag(v.Tag) != "" })
 }
 
 // disguised reports whether a manifest under a signature's tag may be an image, or an index of anything but referrers. No rule

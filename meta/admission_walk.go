@@ -25,7 +25,7 @@ const (
 	PinnedImages ImageSet = iota
 	// TaggedImages are the tags.
 	TaggedImages
-	// OtherImages are the unpinned manifests that have no tag, or that an index contains.
+	// OtherImages are the unpinned manifests that have no tag, that an index contains, or that may be revoked under a former tag.
 	OtherImages
 	// ListedImages are the tags of each repository, followed by its untagged images.
 	ListedImages
@@ -47,8 +47,12 @@ func (v *View) WalkImages(
 		tags, inIndex := v.tagsOf(repository, d, maxStep), len(v.parents(repository, d, 1)) > 0
 		untagged := len(tags) == 0 && (pinned || !inIndex)
 		decidedByTags := !inIndex && slices.ContainsFunc(tags, func(tag string) bool { return SubjectOfTag(tag) == "" })
+		ev := v.evaluatorWith(nil, repository, 0)
+		if decidedByTags && set == OtherImages && ev.extendsRevocations() {
+			decidedByTags = !v.hasPrefix(v.life(repository).key(rangeFormerTag, d))
+		}
 		selected := [...]bool{PinnedImages: pinned, OtherImages: !pinned && !decidedByTags, ListedImages: untagged}
-		if !selected[set] || !v.evaluatorWith(nil, repository, 0).isImage(d) {
+		if !selected[set] || !ev.isImage(d) {
 			return v.err
 		}
 		return each(Image{Repository: repository, Digest: d, Untagged: untagged})

@@ -256,6 +256,7 @@ type manifestMarker struct {
 }
 
 // check makes the same decision as DeleteUntagged for the manifest with the given key. The cursors save most lookups.
+// It also keeps an index whose signature a tagged platform needs.
 func (s *manifestMarker) check(key string) (out UntaggedManifest, deletable bool) {
 	v := s.view
 	repository, digest, _ := strings.Cut(key, "\x00")
@@ -271,6 +272,9 @@ func (s *manifestMarker) check(key string) (out UntaggedManifest, deletable bool
 	out.Why, deletable = v.collectible(out.Repository, out.Digest, out.Manifest, v.ClusterTime(), v.system)
 	if deletable && v.system.GetVersion() < version10 { // Apply checks pulls only from version 10 on
 		deletable = !v.usedWithin(out.Repository, out.Digest, v.ClusterTime(), v.settings().GetGrace())
+	}
+	if deletable && isIndex(out.Manifest) {
+		deletable = v.signsPlatform(out.Repository, out.Digest, nil) == ""
 	}
 	if deletable {
 		held := Window(v.system, out.Repository, "") > 0

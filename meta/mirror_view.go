@@ -1,6 +1,7 @@
 package meta
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -60,6 +61,42 @@ func (m Mirrors) Setbacks(name string) ([]*metav1.Setback, error) {
 // HasSetback reports whether a mirror has a failed task for a tag.
 func (m Mirrors) HasSetback(name, repository, tag string) bool {
 	return m.v.has(mirrorFailureKey(name, &metav1.MirrorTask{Repository: repository, Reference: tag}))
+}
+
+// QueuedDeletion returns the write time of a missing tag's deletion if a mirror has yet to replicate it, and otherwise nil.
+func (m Mirrors) QueuedDeletion(repository, tag string) (*metav1.Provenance, error) {
+	e, position := m.lastDeletion(repository, tag)
+	isQueued := func(row *metav1.Mirror) bool {
+		rule := row.GetRule()
+		selects := (len(rule.GetTags()) == 0 || policy.MatchesTag(rule.GetTags(), tag)) && !policy.MatchesTag(rule.GetExceptTags(), tag)
+		if !rule.GetDeletes() || position.Index <= row.GetDeletesAfter() || !selects || !m.Takes(row, repository) {
+			return false
+		}
+		at, _ := m.Cursor(row.GetName()) // the error is kept in rows.err
+		return at.Compare(position) < 0 || m.HasSetback(row.GetName(), repository, tag)
+	}
+	if e == nil || SubjectOfTag(tag) != "" || !slices.ContainsFunc(m.v.mirrorsUnder(""), isQueued) {
+		return nil, m.v.err
+	}
+	return cmp.Or(e.GetProvenance(), &metav1.Provenance{Time: e.GetWallTime()}), m.v.err
+}
+
+// lastDeletion returns the event that ended a tag's last value, or nil unless a user requested that deletion.
+func (m Mirrors) lastDeletion(repository, tag string) (deletion *metav1.Event, position EventCursor) {
+	deleted, _ := m.v.History().Deleted(repository) // errors are kept in rows.err
+	for _, l := range append(deleted, m.v.life(repository)) {
+		if values, _, _ := m.v.History().Values(l, tag, nil, 1); len(values) > 0 {
+			position.Index = max(position.Index, values[0].GetEnded().GetIndex())
+		}
+	}
+	m.v.scan(indexKey(nil, rangeEvent, position.Index), nil, func(k, value []byte) bool {
+		if e := (&metav1.Event{}); m.v.decode(k, value, e) && e.GetRepository() == repository && e.GetTag() == tag && AskedFor(e) {
+			deletion = e
+			_, position.N = cutPosition(k[1:])
+		}
+		return deletion == nil
+	})
+	return deletion, position
 }
 
 // Takes reports whether a mirror covers a repository. It never covers a pull-through cache, which may lack platforms and

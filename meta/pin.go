@@ -197,6 +197,17 @@ func (v *View) HasPin(repository string, d Digest) (bool, error) {
 
 // PinnedUntagged lists the digests of at most n pinned manifests that have no tag, starting after the digest after.
 func (v *View) PinnedUntagged(repository, after string, n int) (digests []string, more bool, err error) {
+	return v.PinnedExcept(repository, nil, after, n)
+}
+
+// HeaderExceptTags has the tag patterns that a replication rule excludes, in a request for the list of pinned images.
+const HeaderExceptTags = "Pontoon-Except-Tags"
+
+// PinnedExcept is like PinnedUntagged, but omits the manifests that the tag patterns exclude.
+func (v *View) PinnedExcept(repository string, except []string, after string, n int) (digests []string, more bool, err error) {
+	if err := cmp.Or(checkLength("patterns", len(except)), checkMirrorTags("except_tags", except)); err != nil {
+		return nil, false, invalid(metav1.Noun_NOUN_TAG, "%v", err)
+	}
 	var last Digest
 	var from []byte
 	if after != "" {
@@ -212,6 +223,6 @@ func (v *View) PinnedUntagged(repository, after string, n int) (digests []string
 			return "", false
 		}
 		last = d
-		return d.String(), len(v.tagsOf(repository, d, 1)) == 0
+		return d.String(), len(v.tagsOf(repository, d, 1)) == 0 && !v.Excludes(except, repository, d)
 	})
 }

@@ -189,8 +189,25 @@ func (a ages) newerDigests(tag string) (newer []Digest) {
 	return newer
 }
 
-func (a ages) dueDigests(tag string, wall int64) []Digest {
-	return slices.DeleteFunc(a.newerDigests(tag), func(d Digest) bool { return !a.isDue(d, wall) })
+// dueDigests returns the digests to which a tag may advance. It skips those that the upstream replaced before they were admitted, which
+// may be bad releases. A tag that always moves within the minimum age would then never advance. Once its oldest digest has waited twice
+// as long, it therefore skips only that digest.
+func (a ages) dueDigests(tag string, wall int64) (due []Digest) {
+	newer := a.newerDigests(tag)
+	if len(newer) == 0 {
+		return nil
+	}
+	oldest := newer[len(newer)-1]
+	since, isServed := a.firstSeen(oldest)
+	stalled := !isServed && since+2*a.minAge <= a.now+max(wall-a.wall, 0)
+	for i, d := range newer {
+		_, admitted := a.firstSeen(d)
+		eligible := i == 0 || admitted || (stalled && d != oldest)
+		if eligible && a.isDue(d, wall) {
+			due = append(due, d)
+		}
+	}
+	return due
 }
 
 // standsIn reports whether a tag keeps the manifest d while a newer digest is waiting.

@@ -161,6 +161,7 @@ func (t *change) dropAlias(alias *metav1.Alias) {
 	t.setAliases(alias.GetTarget(), others)
 	if t.tracksRenames() {
 		t.moveTickets(name, alias.GetTarget())
+		t.put(nameKey(nil, rangeDeletedVerdict, name), &metav1.Alias{Target: alias.GetTarget()})
 	}
 	t.del(nameKey(nil, rangeAlias, name))
 	t.event(&metav1.Event{Action: metav1.Action_ACTION_REMOVE_ALIAS, Repository: name})

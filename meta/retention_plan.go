@@ -112,6 +112,7 @@ func (r Retention) Judge(repository string, pause func() error) (Judgement, erro
 		}
 		r.applyOverrides(repository, tags[i], pinned[Digest(tags[i].Image)] || len(pinned) > maxWalk, frozen)
 	}
+	r.keepNeededImages(s, j.Rules, tags)
 	for _, v := range r.evaluateReplaced(s, j.Rules) {
 		if frozen != nil && (v.Remove || v.Delay > 0) {
 			j.Frozen, v.Verdict = frozen, retention.Verdict{Reason: frozen.Error()}

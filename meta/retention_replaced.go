@@ -103,7 +103,8 @@ func (r Retention) replacedVerdict(repository string, image *replacedImage, rule
 			return retention.Verdict{Reason: "it also had the tag " + tag + ", which no rule with delete_replaced matches"}
 		}
 	}
-	if reason := r.v.keepReason(repository, image.digest, image.row, r.v.now()); reason != "" {
+	reason := cmp.Or(r.v.keepReason(repository, image.digest, image.row, r.v.now()), r.v.signsPlatform(repository, image.digest, nil))
+	if reason != "" {
 		return retention.Verdict{Reason: reason}
 	}
 	now, grace := r.v.ClusterTime(), r.v.settings().GetGrace()

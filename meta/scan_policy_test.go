@@ -198,7 +198,8 @@ func TestAPullReadsFewRows(t *testing.T) {
 	d := c.scan(c.release("one"), vulnerabilities(3000)...)
 	for policy, most := range map[string]int{
 		// Each count includes the row of the project's rules. A vulnerability rule also reads the manifest, to find encrypted layers.
-		"": 1, strings.Replace(cleanProd, "a/**", "b/**", 1): 1, signedProd: 6, cleanWith("grace_days: 1"): 5, cleanProd: 12,
+		// A signature rule checks whether there are revocations, which could apply to an index of the image.
+		"": 1, strings.Replace(cleanProd, "a/**", "b/**", 1): 1, signedProd: 7, cleanWith("grace_days: 1"): 5, cleanProd: 12,
 	} {
 		c.policy(policy)
 		n, v := 0, c.view()

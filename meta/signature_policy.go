@@ -120,6 +120,7 @@ func (ev *evaluator) checkContents(d Digest) Ruling {
 func (ev *evaluator) checkSignatures(rule *metav1.Requirement, d Digest) Ruling {
 	info := ev.signatureInfo(d)
 	if !info.descended {
+		info.revoked = cmp.Or(info.revoked, ev.indexRevocation(d))
 		info.contents, info.descended = ev.checkContents(d), true
 	}
 	if info.contents.Standing != Met {

@@ -10,7 +10,7 @@ import (
 
 // Another cluster's cache keeps serving an image that this cluster has deleted, unless a revocation applies to the image. A key can be
 // revoked at any later time, so the signatures of a deleted image are kept for ever.
-const rangeDeletedVerdict byte = 0x8a // name repository, digest -> Verdict with only former
+const rangeDeletedVerdict byte = 0x8a // name repository, digest -> Verdict with only former; name -> the deleted Alias
 
 func (r *rows) hasRevokedSignature(repository string, signatures []*metav1.Judgement) bool {
 	return slices.ContainsFunc(signatures, func(j *metav1.Judgement) bool { return r.revokedSignature(repository, j) != nil })
@@ -30,9 +30,9 @@ func (t *change) keepSignatures(repository string, d Digest, signatures []*metav
 	t.put(inRepository(nil, rangeDeletedVerdict, repository, d), row)
 }
 
-// signaturesOfDeleted returns the known signatures of a manifest that a repository no longer has.
+// signaturesOfDeleted returns the known signatures of a manifest that a repository has or had.
 func (r *rows) signaturesOfDeleted(repository string, d Digest) []*metav1.Judgement {
-	all := r.held(r.life(repository), d).GetVouched()
+	all := slices.Concat(r.held(r.life(repository), d).GetVouched(), formerSignatures(r.verdict(repository, d), nil))
 	for _, former := range allRows[metav1.FormerLife](r, livesPrefix(repository)) {
 		all = append(all, r.held(Life{repository, former.GetCreated().GetIndex()}, d).GetVouched()...)
 	}
@@ -43,8 +43,21 @@ func (r *rows) signaturesOfDeleted(repository string, d Digest) []*metav1.Judgem
 }
 
 // RevokedAndDeleted reports whether a manifest that a repository no longer has was revoked, or fails a signature policy that denies
-// pulls because a signature was revoked. The manifest's tags are unknown, so the policies of all tags apply.
+// pulls because a signature was revoked. The manifest's tags are unknown, so the policies of all tags apply. If the name is a deleted
+// alias, the repository that it served is checked too.
 func (v *View) RevokedAndDeleted(repository string, d Digest) (bool, error) {
+	for range maxAliases {
+		revoked, err := v.revokedUnderName(repository, d)
+		alias := lookup[metav1.Alias](&v.rows, nameKey(nil, rangeDeletedVerdict, repository))
+		if revoked || err != nil || alias == nil {
+			return revoked, v.err
+		}
+		repository = v.Access().Resolve(alias.GetTarget())
+	}
+	return false, v.err
+}
+
+func (v *View) revokedUnderName(repository string, d Digest) (bool, error) {
 	if v.revoked(repository, metav1.Revoked_REVOKED_IMAGE, d.Bytes()) != nil {
 		return true, v.err
 	}

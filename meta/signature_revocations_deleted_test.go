@@ -65,3 +65,19 @@ func TestARevokedKeyAppliesToADeletedImage(t *testing.T) {
 		}
 	}
 }
+
+func TestARevocationAppliesUnderADeletedAlias(t *testing.T) {
+	for _, end := range []string{`delete_repository {repository: "a/new" limit: 100}`, `remove_alias {name: "a/app"}`} {
+		c := newAdmissionFixture(t, twoSigners+signedPulls)
+		d := c.release("one")
+		c.must(c.text(`start_rename {from: %q repository: "a/new"}`, app))
+		for i := 0; i < 10 && c.view().repository(app) != nil; i++ {
+			c.must(c.do(RenameStep(app, "a/new")))
+		}
+		c.must(c.text("%s", end))
+		c.must(c.revoke("KEY", sumOf("ci"), ""))
+		if revoked, err := c.view().RevokedAndDeleted(app, d); !revoked || err != nil {
+			t.Errorf("%s: got %t, %v", end, revoked, err)
+		}
+	}
+}

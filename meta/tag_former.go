@@ -85,3 +85,14 @@ func (g Guard) DropPlatforms(index Digest) error {
 	})
 	return g.checkFormerTags(exclusive...)
 }
+
+// Excludes reports whether the patterns match all current and former tags of a manifest, its indexes and its subjects. They do not
+// exclude an image that never had a tag. It returns true if the tags cannot be read.
+func (v *View) Excludes(patterns []string, repository string, d Digest) bool {
+	if len(patterns) == 0 {
+		return false
+	}
+	tags, _, found := v.Access().Guard(v.rules.For(policy.Identity{}, nil), repository).imageTags(d, true, maxWalk)
+	isSelected := func(tag string) bool { return !policy.MatchesTag(patterns, tag) }
+	return !slices.ContainsFunc(tags, isSelected) && (len(tags) > 0 || found > maxWalk || v.err != nil)
+}

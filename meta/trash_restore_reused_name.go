@@ -62,6 +62,21 @@ func (h History) Deleted(repository string) (lives []Life, err error) {
 	return lives, h.v.err
 }
 
+// LastDeleted returns the deleted repository that a restore by name selects: the one that is being restored, or else the most recently
+// deleted one, preferably with content in its trash. It returns the zero Life if there is none.
+func (h History) LastDeleted(repository string) (Life, error) {
+	lives, err := h.Deleted(repository)
+	if current := h.v.life(repository); slices.Contains(lives, current) {
+		return current, err
+	}
+	for _, l := range lives {
+		if h.v.hasPrefix(l.key(rangeHeld, "")) {
+			return l, h.v.err
+		}
+	}
+	return cmp.Or(lives...), h.v.err
+}
+
 func livesPrefix(repository string) []byte {
 	return append(prefixKey(nil, rangeLife), repository+"@"...)
 }

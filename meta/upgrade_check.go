@@ -46,6 +46,12 @@ var upgradeChecks = []struct {
 		"revoke under the new name, and delete the old revocation"},
 	{version12, (*View).rulesDeletingSomeTags, "denies these access rules the deletion of untagged images that others pushed " +
 		"or that had other tags", "remove the tag patterns from a rule that must delete any untagged image"},
+	{version12, (*View).revokedImages, "stops replicating these revoked images, and applies their policies to former tags and platforms",
+		"sign them with a valid key, or delete them"},
+	{version12, (*View).imagesDeniedToReaders, "denies pulls and promotions of these images to clients that may not push to the source",
+		"sign, rebuild or exempt them there, or give push permission to the clients that promote them"},
+	{version12, (*View).repositoriesKeepingFormerTags, "makes retention keep the former images of protected tags in these repositories",
+		"allow the deletion of tags that move with each build"},
 	{NewestVersion, (*View).storedOptions, "enables these options, which an older node stored and ignored",
 		"save the objects again without them"},
 }

@@ -37,6 +37,59 @@ func (v *View) imagesLackingAssessment(int64) []string {
 	})
 }
 
+// revokedImages returns the images with a revocation that fail a signature policy of their repository.
+func (v *View) revokedImages(now int64) (images []string) {
+	if !v.hasPrefix(prefixKey(nil, rangeRevocation)) {
+		return nil
+	}
+	v.scan(prefixKey(nil, rangeVerdict), nil, func(k, _ []byte) bool {
+		repository, rest := cutName(k[1:])
+		d, _ := cutDigest(rest)
+		ev := v.evaluator(repository, now)
+		fails := func(rule admissionRule) bool { return ev.failsByRevocation(rule, d) }
+		if slices.ContainsFunc(admissionRules(ev.policy, v.system, repository), fails) {
+			images = append(images, repository+"@"+d.String())
+		}
+		return true
+	})
+	return slices.Compact(images)
+}
+
+// imagesDeniedToReaders returns the tagged images that violate a policy which denies pulls. Before version 12, they can be promoted, and
+// pulled if they have the media types of a signature.
+func (v *View) imagesDeniedToReaders(now int64) []string {
+	denying := func(repository, tag string) []admissionRule {
+		return slices.DeleteFunc(v.rulesForTag(repository, tag), func(r admissionRule) bool {
+			return !r.GetRefusePulls() || !appliesToTag(r, tag)
+		})
+	}
+	return v.findTags(denying, func(rules []admissionRule, repository string, d Digest) bool {
+		ev := v.evaluator(repository, now)
+		return slices.ContainsFunc(rules, func(r admissionRule) bool { return ev.ruling(r, d).Standing == Unmet })
+	})
+}
+
+// repositoriesKeepingFormerTags returns the repositories with retention rules in which a tag that is protected from deletion has moved.
+func (v *View) repositoriesKeepingFormerTags(int64) (names []string) {
+	r, _ := v.Retention() // the error is kept in rows.err
+	v.repositoriesUnder("", func(name string, _ *metav1.Repository) bool {
+		if rules, _ := r.rulesFor(name); len(rules) == 0 || len(v.rules.Protections(name, "")) == 0 {
+			return true
+		}
+		v.scan(v.life(name).key(rangeHistory, ""), nil, func(k, _ []byte) bool {
+			value := v.formerValue(k)
+			keeps := value.GetEnding() == metav1.Ending_ENDING_MOVED && value.Tag != "" && SubjectOfTag(value.Tag) == "" &&
+				deletionProtection(v.rules, name, value.Tag) != ""
+			if keeps {
+				names = append(names, name)
+			}
+			return !keeps
+		})
+		return true
+	})
+	return names
+}
+
 // hasCompletedScan reports whether a platform of an image has a completed scan whose report matches.
 func (v *View) hasCompletedScan(repository string, d Digest, matches func(*metav1.Report) bool) bool {
 	scanners, _ := v.ScannersOf(repository) // the error is kept in rows.err

@@ -27,6 +27,9 @@ func (c careService) Promote(ctx context.Context, req *adminv1.PromoteRequest) (
 	}
 	p.Merge = c.merger.pusher != nil
 	var plan meta.Promoted
+	var mayPush bool
+	var denial error
+	checkSource := func(v *meta.View) error { return p.CheckSource(v, mayPush, time.Now().UnixNano()) }
 	err = viewAsCaller(ctx, c.ledger, p.Repository, func(v callerView) (err error) {
 		if p.Digest, err = v.resolve(p.From, reference); err != nil {
 			return v.explainAlias(p.From, err)
@@ -41,8 +44,16 @@ func (c careService) Promote(ctx context.Context, req *adminv1.PromoteRequest) (
 		if err := cmp.Or(v.checkNotHostname(p.Repository), checkOverwrite(req, plan.Before, p.Digest)); err != nil {
 			return err
 		}
+		mayPush = v.rights.Allows(policy.Push, p.From)
+		denial = checkSource(v.View)
 		return tryPromotion(ctx, v.View, plan, 0)
 	})
+	if meta.KindOf(denial) == metav1.Kind_KIND_PENDING {
+		denial = c.previews.Until(ctx, c.ledger, denial, checkSource)
+	}
+	if denial != nil {
+		return nil, denial
+	}
 	switch pending := meta.KindOf(err) == metav1.Kind_KIND_PENDING; {
 	case pending && !req.GetPreview() && len(plan.Diverged) == 0: // the last step waits for signature verification
 		err = nil

@@ -39,3 +39,17 @@ func TestPromotionFetchesOnlyForACallerWhoMayPullAndPush(t *testing.T) {
 		t.Errorf("got %d fetches, expected 1", images.requests)
 	}
 }
+
+func TestAPromotionIsDeniedLikeAPullOfItsSource(t *testing.T) {
+	f := newTrashFixture(t)
+	f.put(t, "base/os", "unsigned", nil, "", "v1")
+	f.want("root", "ApplyPolicy", "{'revision':1,'sections':['rules'],'policy':{'rules':["+fixtureRules+
+		",{'name':'base','who':['user:lead'],'role':'viewer','repositories':['base/**']}]}}")
+	f.mustPropose(&metav1.Command{Kind: &metav1.Command_SetVerdictPolicy{SetVerdictPolicy: &metav1.SetVerdictPolicy{Policy: &metav1.VerdictPolicy{
+		Signers:      []*metav1.Signer{{Name: "ci", Kind: &metav1.Signer_Key{Key: &metav1.KeySigner{Pem: "key"}}}},
+		Requirements: []*metav1.Requirement{{Name: "r", Repositories: []string{"base/**"}, Signers: []string{"ci"}, RefusePulls: true}},
+	}}}})
+	const request = "{'from':'base/os','reference':'v1','tag':'v1','repository':'pay/app'}"
+	f.want("lead", "Promote", request, "permission_denied", "no signature")
+	f.want("root", "Promote", request, "digest")
+}

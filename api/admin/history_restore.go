@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"connectrpc.com/connect"
@@ -33,6 +34,9 @@ type restoreCall struct {
 	found       bool
 	// hasGaps is true if the history at the requested point may be incomplete.
 	hasGaps bool
+	// lastName is the name of the last deleted repository that was selected as a whole.
+	lastName string
+	warnings []string
 }
 
 func (h historyService) Restore(ctx context.Context, req *adminv1.RestoreRequest, to *connect.ServerStream[adminv1.RestoreResponse]) error {
@@ -55,9 +59,11 @@ func (h historyService) Restore(ctx context.Context, req *adminv1.RestoreRequest
 	case !r.found:
 		return r.reportNothingFound(ctx)
 	case r.hasGaps && r.GetTag() == "":
-		return r.send(&adminv1.RestoreResponse{Index: r.index, Warning: historyGaps + ", so other tags may also differ from that time"})
+		r.warnings = append(r.warnings, historyGaps+", so other tags may also differ from that time")
+	case len(r.warnings) == 0:
+		return nil
 	}
-	return nil
+	return r.send(&adminv1.RestoreResponse{Index: r.index, Warning: strings.Join(r.warnings, "; ")})
 }
 
 // restoreAll restores from each repository that the request selects. A tag or a digest is restored from one repository
@@ -201,23 +207,23 @@ func (r *restoreCall) newLifeRestore(v callerView, life meta.Life) (*lifeRestore
 	if err != nil || !visible || (former == nil && r.wantsDeletedRepositories()) {
 		return nil, err
 	}
-	l := &lifeRestore{restoreCall: r, Life: life, former: former, since: r.at}
+	l := &lifeRestore{restoreCall: r, Life: life, former: former, since: r.at, deleted: former.GetDeleted().GetIndex()}
 	if r.wantsDeletedRepositories() {
-		l.since = meta.Point{Index: former.GetDeleted().GetIndex() - 1}
+		if last, err := v.History().LastDeleted(life.Repository); err != nil || last != life || r.lastName == life.Repository {
+			return nil, err
+		}
+		l.since, r.lastName = meta.Point{Index: l.deleted - 1}, life.Repository
 	}
 	target, targetDeleted, err := v.History().Life(v.id, life.Repository, r.at)
 	switch {
 	case meta.KindOf(err) == metav1.Kind_KIND_UNKNOWN:
 		return nil, nil
-	case err != nil || target == life:
+	case err != nil, target == life, targetDeleted != nil && r.wantsDeletedRepositories():
 		return l, err
 	case targetDeleted != nil:
 		return nil, nil
 	}
 	l.former, l.merge = nil, true
-	if deleted, err := v.History().Deleted(life.Repository); err != nil || (r.wantsDeletedRepositories() && deleted[0] != life) {
-		return nil, err
-	}
 	return l, nil
 }
 
@@ -230,6 +236,9 @@ type lifeRestore struct {
 	begun  bool
 	// merge is true if the values of a deleted repository are restored into the one that has its name now. former is nil then.
 	merge bool
+	// deleted is the log index of the repository's deletion, or 0. warnedOfTags means that warnIfOmitted has added its warning.
+	deleted      uint64
+	warnedOfTags bool
 	// since is the point in history whose signatures are restored.
 	since meta.Point
 	// attached is true in the second pass, which restores fallback tags and untagged manifests.
@@ -280,6 +289,7 @@ func (l *lifeRestore) omitsTag(h meta.History, v meta.Value) bool {
 }
 
 func (l *lifeRestore) addValue(ctx context.Context, v callerView, value meta.Value) {
+	l.warnIfOmitted(v.History(), value)
 	d := meta.Digest(value.GetDigest())
 	name := cmp.Or(value.Tag, string(d))
 	if name == l.last || !l.wants(value) || l.omitsTag(v.History(), value) {
@@ -308,6 +318,9 @@ func (l *lifeRestore) addValue(ctx context.Context, v callerView, value meta.Val
 		c.Replaces = now.String()
 	}
 	c.err = c.plan(v, value, l)
+	if c.err == nil && !c.GetUnchanged() {
+		c.err = l.checkIntended(v, value)
+	}
 	if merges && c.err == nil {
 		c.signatures, c.Replaces = d, ""
 		c.steps[len(c.steps)-1].GetRestoreContent().Tags = nil
@@ -318,6 +331,39 @@ func (l *lifeRestore) addValue(ctx context.Context, v callerView, value meta.Val
 		}
 		_, c.err = v.try(ctx, c.steps...)
 	}
+}
+
+// warnIfOmitted adds a warning if a tag stays deleted with its repository, because it was pushed after the requested point.
+func (l *lifeRestore) warnIfOmitted(h meta.History, v meta.Value) {
+	isLater := l.at != meta.Point{} && l.at.Before(v.GetSince()) && v.GetEnding() == metav1.Ending_ENDING_WITH_REPOSITORY
+	if !isLater || l.deleted == 0 || l.warnedOfTags || l.hasTagOrDigest() || v.Tag == "" || !v.Claims() || h.Now(v) != "" {
+		return
+	}
+	l.warnedOfTags = true
+	l.warnings = append(l.warnings, fmt.Sprintf("later pushes, such as %s:%s, stay in the trash until they expire: "+
+		"to restore them, run `pontoon repo restore %[1]s --to %[3]d`", l.Repository, v.Tag, l.deleted-1))
+}
+
+// checkIntended rejects the restores that a request must select explicitly: undoing a rollback, and merging two repositories.
+func (l *lifeRestore) checkIntended(v callerView, value meta.Value) error {
+	if l.GetMove() && l.GetTag() != "" && l.digest == "" && l.at == (meta.Point{}) {
+		current, _ := v.Tag(l.Repository, value.Tag) // nil if the tag is deleted
+		if d := meta.Digest(value.GetDigest()); current.GetRestored() && meta.Digest(current.GetDigest()) != d {
+			return meta.Refuse(metav1.Kind_KIND_CONFLICT, metav1.Noun_NOUN_TAG, "the tag was already rolled back: "+
+				"to undo that, run `pontoon tag restore %s:%s --overwrite --digest %s`", l.Repository, value.Tag, d)
+		}
+	}
+	if !l.merge {
+		return nil
+	}
+	warning := "the name " + l.Repository + " was reused, and the users of the new repository can pull the images that are restored into it"
+	if l.GetRepositories() != l.Repository && l.GetRun() == 0 {
+		return meta.Refuse(metav1.Kind_KIND_CONFLICT, metav1.Noun_NOUN_REPOSITORY, "%s: to accept that, specify the exact name", warning)
+	}
+	if !slices.Contains(l.warnings, warning) {
+		l.warnings = append(l.warnings, warning)
+	}
+	return nil
 }
 
 // plan builds the commands, and counts the manifests and tags that they restore.

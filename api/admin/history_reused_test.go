@@ -115,3 +115,31 @@ func TestATagRestoredIntoAReusedNameKeepsItsPushTime(t *testing.T) {
 	f.want("lead", "Restore", wholeApp+"}")
 	f.want("lead", "ListTags", tagA+"}", "'pushed':'"+pushed+"'")
 }
+
+func TestOnlyARestoreByNameMergesRepositories(t *testing.T) {
+	f := newTrashFixture(t)
+	f.reuseName()
+	f.want("lead", "Restore", "{'repositories':'pay/**'}", "specify the exact name")
+	f.wantState("latest new 1")
+	f.want("lead", "Restore", wholeApp+",'preview':true}", "'warning':'the name pay/app was reused")
+}
+
+func TestARestoreSkipsAPurgedRepository(t *testing.T) {
+	f := newTrashFixture(t)
+	f.reuseName()
+	f.want("lead", "RemoveRepository", wholeApp+",'forEver':true}")
+	f.want("lead", "Restore", wholeApp+"}", "!refusal")
+	f.wantState("a latest sig sig 7")
+}
+
+func TestARollbackNamesTheTagsThatStayDeleted(t *testing.T) {
+	f := newTrashFixture(t)
+	f.push("a")
+	then := f.advanceDays(0)
+	f.push("b")
+	last := f.advanceDays(0)
+	f.want("lead", "RemoveRepository", wholeApp+"}")
+	f.want("lead", "Restore", fmt.Sprintf("%s,'toIndex':%d}", wholeApp, then), "pay/app:b", fmt.Sprintf("--to %d", last))
+	f.want("lead", "Restore", fmt.Sprintf("%s,'toIndex':%d}", wholeApp, last), "!warning")
+	f.wantState("a b 2")
+}

@@ -51,9 +51,11 @@ func TestRestoreDoesNotOverwriteANewerPush(t *testing.T) {
 	f.want("dev", "ListTags", tagA+"}", third.String())
 	f.want("dev", "Restore", back+",'move':true}", "!refusal")
 	f.want("dev", "ListTags", tagA+"}", first.String())
+	f.want("dev", "Restore", tagA+",'move':true}", "already rolled back", "--digest "+third.String())
+	undo := tagA + ",'move':true,'digest':'" + third.String() + "'"
 	f.want("root", "ApplyPolicy", "{'revision':1,'sections':['protect'],'policy':{'protections':[{'name':'fixed','repositories':['**'],'tags':['*'],'move':['nobody']}]}}")
-	f.want("root", "Restore", tagA+",'move':true,'preview':true}", "protected by rule fixed")
-	f.want("root", "Restore", tagA+",'move':true}", "protected by rule fixed")
+	f.want("root", "Restore", undo+",'preview':true}", "protected by rule fixed")
+	f.want("root", "Restore", undo+"}", "protected by rule fixed")
 	f.remove(first, "", "heldUntil")
 	f.want("dev", "Restore", tagA+"}", first.String(), "!refusal")
 }

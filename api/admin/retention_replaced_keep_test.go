@@ -14,3 +14,17 @@ func TestAnotherRuleKeepsAReplacedImageThatWasPulled(t *testing.T) {
 	f.apply(f.plan())
 	f.wantState("cache 1")
 }
+
+func TestTheRulesOfAFormerTagKeepTheLastTagOfAnImage(t *testing.T) {
+	for _, rule := range []string{"prod 'keepPulled':7d", "prod 'deleteReplaced':7d"} {
+		f := newTrashFixture(t)
+		f.pull(f.put(t, app, "old", nil, "", "dev-1", "prod"))
+		f.put(t, app, "new", nil, "", "dev-2", "prod")
+		f.setRules("dev-* 'deleteAfter':0", rule)
+		f.apply(f.plan())
+		f.wantState("dev-1 prod 2")
+		f.advanceDays(8)
+		f.apply(f.plan())
+		f.wantState("prod 1")
+	}
+}

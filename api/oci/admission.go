@@ -41,6 +41,9 @@ func (c *call) admittedManifest(tag string, d meta.Digest, head bool) (*manifest
 	if tag == "" && meta.KindOf(err) == metav1.Kind_KIND_UNKNOWN && c.r.Header.Get(meta.HeaderJob) == meta.JobCache {
 		err = cmp.Or(c.denialOfMissing(d), err)
 	}
+	if tag != "" && len(c.r.Header[meta.HeaderWritten]) > 0 && meta.KindOf(err) == metav1.Kind_KIND_UNKNOWN {
+		err = cmp.Or(c.reportQueuedDeletion(tag), err)
+	}
 	switch {
 	case proxied && err == nil:
 		c.countProxied(info.hit, info.row.GetSize())
@@ -92,11 +95,11 @@ func (c *call) admit(info *manifestInfo) error {
 // evaluateAdmission sets info.admission. It is separate from admit, so that a stored manifest and its rules are read from one View.
 func (c *call) evaluateAdmission(v *meta.View, info *manifestInfo) (err error) {
 	info.evaluated = true
+	info.upstreamDenial = v.Proxies().UpstreamDenial(c.name, info.digest) // it outlasts the deletion of the cache
 	info.policy, err = c.evaluatePolicy(v, info.digest, nil)
 	if err != nil || c.proxied == nil {
 		return err
 	}
-	info.upstreamDenial = v.Proxies().UpstreamDenial(c.name, info.digest)
 	tag := c.requestedTag()
 	if tag != "" && info.tag == nil {
 		info.immutable = v.Proxies().CheckTag(c.name, tag, info.digest)

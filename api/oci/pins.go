@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"net/http"
 	"net/url"
+	"strings"
 
 	"github.com/pontoon-registry/pontoon/meta"
 )
@@ -30,7 +31,8 @@ func (l *nameList) listPinned() error {
 		if _, err := v.Repository(l.name); err != nil {
 			return err
 		}
-		digests, more, err := v.PinnedUntagged(l.name, l.last, max(1, min(l.n, tagBatchSize)))
+		except := strings.Fields(l.r.Header.Get(meta.HeaderExceptTags))
+		digests, more, err := v.PinnedExcept(l.name, except, l.last, max(1, min(l.n, tagBatchSize)))
 		l.names, l.more = append(l.names, digests...), more
 		return err
 	})

@@ -76,3 +76,15 @@ func (c *call) setTagTimeHeaders(info *manifestInfo) bool {
 	}
 	return requested
 }
+
+// reportQueuedDeletion sends a mirror the time at which a missing tag was deleted, so that the mirror does not copy the tag back before
+// the deletion has reached its cluster.
+func (c *call) reportQueuedDeletion(tag string) error {
+	return c.Ledger.View(c.r.Context(), meta.Read{Local: true}, func(v *meta.View) error {
+		deletion, err := v.Mirrors().QueuedDeletion(c.name, tag)
+		if deletion != nil {
+			c.w.Header().Set(meta.HeaderWritten, meta.FormatWritten(deletion))
+		}
+		return err
+	})
+}

@@ -92,3 +92,16 @@ func TestACacheWaivesTheExemptionOfPushers(t *testing.T) {
 		w.nodes[0].want(403, http.MethodGet, v1)
 	})
 }
+
+func TestADenialOutlastsItsCache(t *testing.T) {
+	run(t, func(w *testCluster) {
+		w.up.Fail(http.MethodHead, "/manifests/", 0, asPontoon)
+		image, n := w.up.AddImage("app", "v1"), w.nodes[0]
+		n.pull("v1", image)
+		w.up.Fail(http.MethodGet, "/manifests/", 0, denyAsPontoon)
+		time.Sleep(fresh)
+		n.want(403, http.MethodGet, manifestPath(image.Descriptor))
+		w.must(w.propose(&metav1.Command{Kind: &metav1.Command_RemoveProxy{RemoveProxy: &metav1.RemoveProxy{Repositories: "hub/**"}}}))
+		n.want(403, http.MethodGet, manifestPath(image.Descriptor))
+	})
+}

@@ -24,7 +24,8 @@
 //   - PROXY-8: As an exception to PROXY-6, a pull of a cached manifest by digest is reported in the background if the
 //     upstream is a Pontoon.
 //   - PROXY-9: With a minimum age, a tag advances to the newest of its digests that is old enough and that the upstream
-//     still serves. The state machine measures the age (META-21). Fetches do not wait, so scans and verification run
+//     still serves. It skips replaced digests until it lags by twice that age.
+//     The state machine measures the age (META-21). Fetches do not wait, so scans and verification run
 //     meanwhile. The caller checks meta.Wait before it serves a manifest.
 //   - PROXY-10: A HEAD request for an uncached manifest costs the upstream no GET, unless a minimum age, a policy or a tag
 //     protection applies. Its tag is cached as soon as any node fetches the manifest. A container runtime's HEAD is a pull (PROXY-7).

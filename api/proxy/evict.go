@@ -36,6 +36,8 @@ type evictionState struct {
 	due, notBefore time.Time
 	// scannedIndex is the log index of the last scan.
 	scannedIndex uint64
+	// withdrawn maps each REPOSITORY:TAG that the upstream has removed to the time of that check.
+	withdrawn map[string]time.Time
 	// err is the error of the last scan.
 	err error
 }
@@ -66,6 +68,9 @@ func (p *Proxy) evict(ctx context.Context, states map[string]*evictionState) err
 			continue
 		}
 		s := &evictionScan{Proxy: p, proxy: proxy, refs: map[meta.Digest]int{}, probed: map[string]bool{}}
+		s.withdrawn = maps.Collect(maps.All(e.withdrawn))
+		maps.DeleteFunc(s.withdrawn, func(_ string, checked time.Time) bool { return time.Since(checked) > time.Duration(proxy.GetKeep()) })
+		e.withdrawn = s.withdrawn
 		scanErr := s.read(ctx)
 		e.notBefore = time.Now().Add(scanPauseFactor * time.Since(started))
 		if scanErr == nil {
@@ -96,6 +101,8 @@ type evictionScan struct {
 	// probed holds the result of upstreamWorks for each repository. failure is the last error of a probe.
 	probed  map[string]bool
 	failure error
+	// withdrawn is evictionState.withdrawn without the outdated checks.
+	withdrawn map[string]time.Time
 }
 
 // image is a cached image. With an empty digest, it represents an empty repository.
@@ -161,6 +168,9 @@ func (s *evictionScan) evict(ctx context.Context) (time.Time, error) {
 		idle := time.Duration(s.now - img.Used)
 		left := keep - time.Duration(s.now-max(img.Used, img.Unsure))
 		expired, oversize := keep > 0 && left <= 0, s.proxy.GetSize() > 0 && s.bytes > s.proxy.GetSize()
+		if expired && !img.Kept && s.mayBeLastCopy(ctx, img) {
+			expired, next = false, min(next, rescanInterval)
+		}
 		switch {
 		case !img.Kept && ((expired && s.upstreamWorks(ctx, img)) || (oversize && idle >= minIdleTime)):
 			if err := s.remove(ctx, img); err != nil {

@@ -6,6 +6,7 @@ import (
 	"io"
 	"maps"
 	"slices"
+	"time"
 
 	godigest "github.com/opencontainers/go-digest"
 
@@ -33,6 +34,41 @@ func (s *evictionScan) upstreamWorks(ctx context.Context, img image) bool {
 		s.recordHealth(ctx, s.proxy, err)
 	}
 	return err == nil
+}
+
+// maxProbedTags limits the upstream requests for one image. An image with more tags is kept.
+const maxProbedTags = 100
+
+// mayBeLastCopy reports whether the cache keeps removed tags, and the upstream does not confirm all tags of an image.
+func (s *evictionScan) mayBeLastCopy(ctx context.Context, img image) bool {
+	if !s.proxy.GetKeepRemovedTags() || img.Digest == "" {
+		return false
+	}
+	var from *meta.Proxied
+	var tags []string
+	err := s.viewLocal(ctx, func(v *meta.View) (err error) {
+		from, _ = v.Proxies().Of(img.repository) // nil if the cache may no longer serve the repository
+		tags, err = v.TagsOf(img.repository, img.Digest, maxProbedTags+1)
+		return err
+	})
+	if err != nil || from == nil {
+		return err != nil
+	}
+	isWithdrawn := func(tag string) bool { return !s.withdrawn[img.repository+":"+tag].IsZero() }
+	if len(tags) > maxProbedTags || slices.ContainsFunc(tags, isWithdrawn) || !s.upstreamWorks(ctx, img) {
+		return true
+	}
+	health.Allow(ctx, upstreamTimeout)
+	ctx, cancel := context.WithTimeout(ctx, upstreamTimeout)
+	defer cancel()
+	client, err := s.cfg.Upstream(ctx, s.proxy.GetRemote())
+	for i := 0; i < len(tags) && err == nil; i++ {
+		_, err = client.HeadManifest(ctx, from.Upstream, tags[i])
+		if errors.Is(err, remote.ErrNotFound) {
+			s.withdrawn[img.repository+":"+tags[i]] = time.Now()
+		}
+	}
+	return err != nil
 }
 
 // probePull requests an image's manifest and the start of one blob, without using up a pull limit. A withdrawn image is no failure.

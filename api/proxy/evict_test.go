@@ -217,3 +217,16 @@ func TestEvictionFromAnUpstreamThatDeniesAnonymousPings(t *testing.T) {
 		w.equal("trouble", n.proxy.Trouble("hub/**"), "")
 	}, func(w *testCluster) { w.up = remotetest.New(remotetest.Options{Profile: remotetest.Quay}) })
 }
+
+func TestACacheThatKeepsRemovedTagsDoesNotEvictThem(t *testing.T) {
+	run(t, func(w *testCluster) {
+		w.must(w.setProxy(func(p *metav1.Proxy) { p.Keep, p.KeepRemovedTags = int64(time.Minute), true }))
+		offered, removed, n := w.up.AddImage("app", "v1", []byte("1")), w.up.AddImage("app", "v2", []byte("2")), w.nodes[0]
+		n.lead()
+		n.pull("v1", offered)
+		n.pull("v2", removed)
+		w.up.Remove("app", "v2")
+		time.Sleep(5 * time.Minute)
+		w.equal("cached", fmt.Sprint(w.has(offered.Descriptor), w.has(removed.Descriptor)), "false true")
+	})
+}

@@ -100,18 +100,14 @@ func TestMinAgeAdvancesThroughDigestsAndSkipsWithdrawnOnes(t *testing.T) {
 		w.serves("without a minimum age", first)
 		w.setMinAge(minAge)
 		var images []remotetest.Image
-		for i := range 3 {
+		for i := range 6 {
 			images = append(images, move(fmt.Sprint(i)))
-			w.serves("while all are new", first)
+			w.serves("while all are new or replaced", first)
 		}
-		move("3")
-		w.serves("when the oldest is due", images[0])
-		w.up.Remove("app", images[1].Digest.String())
-		move("4")
-		w.serves("when a withdrawn digest is due", images[0])
-		w.nodes[0].want(http.StatusNotFound, http.MethodGet, manifestPath(images[1].Descriptor))
-		move("5")
-		w.serves("when the next is due", images[2])
+		w.up.Remove("app", images[3].Digest.String())
+		move("6")
+		w.serves("after twice the minimum age, when a withdrawn digest is due", images[2])
+		w.nodes[0].want(http.StatusNotFound, http.MethodGet, manifestPath(images[3].Descriptor))
 
 		move("first")
 		w.serves("after a rollback", first)
@@ -120,7 +116,7 @@ func TestMinAgeAdvancesThroughDigestsAndSkipsWithdrawnOnes(t *testing.T) {
 		move("first")
 		w.serves("after its withdrawal", first)
 		time.Sleep(minAge)
-		move("6")
+		move("7")
 		w.serves("when the bad release is old enough", first)
 		w.up.AddImage("app", "alias", []byte("first"))
 		w.nodes[0].pull("alias", first)

@@ -48,6 +48,8 @@ type Error struct {
 	Code, Message string
 	// Wait is the delay that the registry requested, or 0 if it requested none.
 	Wait time.Duration
+	// Written is the header Pontoon-Written, with which a Pontoon reports when a missing tag was deleted.
+	Written string
 
 	cause error
 	// quote is the part of Message that comes from the response body.

@@ -147,7 +147,7 @@ func (resp *response) readError() *Error {
 	code, message, hints := parseErrorBody(body)
 	e := &Error{
 		Kind: kindOf(resp.StatusCode, code, strings.ToLower(hints)), Status: resp.StatusCode, Code: resp.redact(code),
-		Wait: retryAfter(resp.Header), quote: resp.redact(message), unconditional: true,
+		Wait: retryAfter(resp.Header), quote: resp.redact(message), unconditional: true, Written: resp.Header.Get("Pontoon-Written"),
 	}
 	e.Message = cmp.Or(e.quote, http.StatusText(e.Status))
 	if !isHTML(resp.Response) || code != "" || errors.Is(e.Kind, ErrLimited) {

@@ -56,6 +56,7 @@ func newPair(local localSide, base *remote.Client) *pair {
 			client:         limited,
 			isTarget:       !rule.GetPull() && local.snapshot == nil,
 			ignoresAliases: pullsPattern(rule),
+			exceptTags:     rule.GetExceptTags(),
 		},
 	}
 	p.source, p.target = p.local, p.remote
@@ -296,6 +297,9 @@ func (p *pair) copyTag(ctx context.Context, r route, t *metav1.MirrorTask, count
 		return p.copyDetached(ctx, r, tag, from, count)
 	}
 	to, keep, err := p.checkTarget(ctx, r, tag, from)
+	if err == nil && !keep && to.digest != from.digest {
+		err = p.checkNotRevoked(ctx, r, from.digest)
+	}
 	changed, checked := false, time.Now()
 	if err == nil && !keep {
 		changed, err = p.copy(ctx, r, from.digest, count) // even if the tag is equal, the image may have a new signature
@@ -325,12 +329,21 @@ func (p *pair) copyTag(ctx context.Context, r route, t *metav1.MirrorTask, count
 	return err
 }
 
+// checkNotRevoked keeps a rule from pushing a revoked image, whose signatures would be valid at the target.
+func (p *pair) checkNotRevoked(ctx context.Context, r route, d meta.Digest) error {
+	if p.rule.GetPull() {
+		return nil
+	}
+	return p.local.read(ctx, r.local, func(v *meta.View) error { return v.CheckNotRevoked(r.local, d, time.Now().UnixNano()) })
+}
+
 // checkTarget returns the target's value of a tag, and reports whether to keep it although it differs from the source's.
 func (p *pair) checkTarget(ctx context.Context, r route, tag string, from tagValue) (to tagValue, keep bool, err error) {
 	if to, err = (copyTarget{p.target, p}).lookup(ctx, r.to, tag); err != nil || to.digest == from.digest {
 		return to, false, err
 	}
-	if to.digest != "" && !p.replaces(r, from, to) {
+	deletedLater := to.digest == "" && to.written != nil && isLater(to, from)
+	if deletedLater || (to.digest != "" && !p.replaces(r, from, to)) {
 		return to, true, nil
 	}
 	keep, err = p.wasLostInFailover(ctx, r, tag, from, to)

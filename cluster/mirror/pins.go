@@ -33,7 +33,7 @@ func (p *pair) isPinnedTask(ctx context.Context, r route, d meta.Digest) (pinned
 // copiesByDigest reports whether an image is pinned, and has no tag or a tag that the rule selects. The second case covers a tag
 // that moves away before the mirror has copied it.
 func copiesByDigest(v *meta.View, rule *metav1.MirrorRule, repository string, d meta.Digest) (bool, error) {
-	if pinned, err := v.HasPin(repository, d); !pinned || !copiesPinned(rule) {
+	if pinned, err := v.HasPin(repository, d); !pinned || !copiesPinned(rule) || v.Excludes(rule.GetExceptTags(), repository, d) {
 		return false, err
 	}
 	tags, err := v.TagsOf(repository, d, pageSize)
@@ -49,6 +49,9 @@ func (p *pair) copyDigest(ctx context.Context, r route, d meta.Digest, count *me
 		return p.copyAttachments(ctx, r, d, count)
 	}
 	if gone, err := p.hasLeftRule(ctx, r, d); gone || err != nil {
+		return err
+	}
+	if err := p.checkNotRevoked(ctx, r, d); err != nil {
 		return err
 	}
 	switch changed, err := p.copy(ctx, r, d, count); {

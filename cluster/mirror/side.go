@@ -25,7 +25,7 @@ type side interface {
 	catalog(ctx context.Context) iter.Seq2[string, error]
 	// tags yields the tags of a repository, and then the digests of its pinned images without a tag.
 	tags(ctx context.Context, repository string) iter.Seq2[string, error]
-	// lookup resolves a tag or a digest. It returns the zero value if the reference does not exist.
+	// lookup resolves a tag or a digest. The digest is empty if the reference does not exist.
 	lookup(ctx context.Context, repository, reference string) (tagValue, error)
 	// setTag writes a tag. It returns errMoved if the side can detect that the tag no longer has the expected value.
 	setTag(
@@ -41,7 +41,8 @@ type side interface {
 // tagValue is the digest of a tag, with information about its last write.
 type tagValue struct {
 	digest meta.Digest
-	// written is nil if the registry reports no provenance. Only Pontoon reports it.
+	// written is nil if the registry reports no provenance. Only Pontoon reports it. Without a digest, it is the time of a
+	// deletion that the registry has yet to replicate.
 	written *metav1.Provenance
 	// pushed is nil if the registry reports no push time. Only Pontoon reports it. writable means that the mirror may
 	// correct the push time.
@@ -62,6 +63,8 @@ type remoteSide struct {
 	isTarget bool
 	// ignoresAliases means that lookups find nothing under a former name. A task may be older than the rename of its repository.
 	ignoresAliases bool
+	// exceptTags are the rule's exclusions, which the remote applies to its pinned images.
+	exceptTags []string
 }
 
 // Manifest implements transfer.Reader.
@@ -105,7 +108,11 @@ func (t remoteSide) catalog(ctx context.Context) iter.Seq2[string, error] {
 }
 
 func (t remoteSide) tags(ctx context.Context, repository string) iter.Seq2[string, error] {
-	return t.client.References(ctx, repository)
+	client := t.client
+	if len(t.exceptTags) > 0 {
+		client = client.With(http.Header{meta.HeaderExceptTags: {strings.Join(t.exceptTags, " ")}})
+	}
+	return client.References(ctx, repository)
 }
 
 // lookup uses a HEAD request, which Docker Hub does not count as a pull. Harbor responds with 412 for an image that
@@ -116,6 +123,9 @@ func (t remoteSide) lookup(ctx context.Context, repository, reference string) (t
 	if e, ok := errors.AsType[*remote.Error](err); ok && e.Status == http.StatusPreconditionFailed && t.isTarget {
 		d, _ := asDigest(reference)
 		return tagValue{digest: cmp.Or(d, hiddenDigest)}, nil
+	}
+	if e, ok := errors.AsType[*remote.Error](err); ok {
+		s.Written, _ = meta.ParseWritten(e.Written)
 	}
 	if s.ByAlias && t.ignoresAliases {
 		return tagValue{}, nil

@@ -95,8 +95,11 @@ func (s localSide) catalog(ctx context.Context) iter.Seq2[string, error] {
 }
 
 func (s localSide) tags(ctx context.Context, repository string) iter.Seq2[string, error] {
+	pinned := func(v *meta.View, repository, after string, n int) ([]string, bool, error) {
+		return v.PinnedExcept(repository, s.row.GetRule().GetExceptTags(), after, n)
+	}
 	return func(yield func(string, error) bool) {
-		for _, list := range []lister{(*meta.View).TagNames, (*meta.View).PinnedUntagged} {
+		for _, list := range []lister{(*meta.View).TagNames, pinned} {
 			for name, err := range s.names(ctx, repository, list) {
 				if !yield(name, err) || err != nil {
 					return
@@ -132,6 +135,10 @@ func (s localSide) lookup(ctx context.Context, repository, reference string) (fo
 			return err
 		}
 		row, err := v.Tag(repository, reference)
+		if transfer.Absent(err) && s.row.GetRule().GetPull() {
+			found.written, err = v.Mirrors().QueuedDeletion(repository, reference)
+			return err
+		}
 		found = tagValue{meta.Digest(row.GetDigest()), meta.ProvenanceOf(row), meta.PushTimeOf(row), v.RecordsPushTimes()}
 		return err
 	})

@@ -17,13 +17,19 @@ func matchedTags(n *metav1.MirrorCount) int64 { return n.GetSame() + n.GetCopied
 
 // stoppedMatching reports whether a rule has matched tags, and now matches none. It reads only stored state.
 func stoppedMatching(v *meta.View, row *metav1.Mirror) bool {
-	p, pattern := row.GetProgress(), row.GetRule().GetRepositories()
+	p := row.GetProgress()
 	switch last := p.GetLast().GetCount(); {
 	case matchedTags(p.GetCount()) == 0, p.GetRunning() != nil:
 		return false
 	case !row.GetRule().GetEvents():
 		return p.GetLast() != nil && matchedTags(last)+last.GetFailed() == 0
-	case !strings.Contains(pattern, "*"):
+	}
+	return lacksRepositories(v, row)
+}
+
+// lacksRepositories reports whether a rule matches no local repository.
+func lacksRepositories(v *meta.View, row *metav1.Mirror) bool {
+	if pattern := row.GetRule().GetRepositories(); !strings.Contains(pattern, "*") {
 		_, err := v.Repository(pattern)
 		return meta.KindOf(err) == metav1.Kind_KIND_UNKNOWN
 	}

@@ -146,7 +146,13 @@ func (s *verification) compareAll(ctx context.Context) error {
 	}
 	// An empty source cannot be distinguished from one that hides its content.
 	suspect := len(covered.names) == 0 || matchedTags(s.local.row.GetProgress().GetCount()) > 0
-	if err == nil && s.rule.GetPull() && !s.matched && suspect {
+	if err == nil && !s.rule.GetPull() {
+		err = s.local.view(ctx, func(v *meta.View) error {
+			suspect = lacksRepositories(v, s.local.row) || stoppedMatching(v, s.local.row)
+			return nil
+		})
+	}
+	if err == nil && !s.matched && suspect {
 		return s.record(&adminv1.MirrorDifference{Repository: s.rule.GetRepositories(), Kind: kindUnknown, Reason: noMatches})
 	}
 	return err

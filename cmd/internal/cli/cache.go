@@ -121,6 +121,9 @@ func newCacheDelete(a *app) *cobra.Command {
 				return err
 			}
 			rest := "its cached images are still served, but are no longer refreshed or evicted"
+			if !slices.Contains(proxy.GetAllow(), "**") {
+				rest += "; pulls of cached repositories that --allow no longer matches are newly allowed"
+			}
 			if proxy.GetMinAge().AsDuration() > 0 {
 				rest += "; images below the minimum age become pullable by digest"
 			}

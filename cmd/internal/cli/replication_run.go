@@ -42,8 +42,11 @@ func newReplicationRun(a *app) *cobra.Command {
 				return err
 			}
 			err = a.showf(m, "%s: %s", args[0], formatMirrorCount(m.GetLastRun().GetCount()))
-			if m.GetFailed() == 0 && m.GetRule().GetPull() && m.GetState() == "failing" {
+			if m.GetFailed() == 0 && m.GetState() == "failing" {
 				return fmt.Errorf("replication rule %s is failing: %s", args[0], m.GetReason())
+			}
+			if n := m.GetLastRun().GetCount(); n.GetSame()+n.GetCopied()+n.GetKept()+n.GetFailed() == 0 {
+				verb.Warn(cmd.ErrOrStderr(), []string{"the rule matches no tag: check its patterns"})
 			}
 			if err != nil || m.GetFailed() == 0 {
 				return err

@@ -77,9 +77,10 @@ func (a *app) withRevocationRequest(req *adminv1.SetRevocationRequest, cmd *cobr
 				return
 			}
 			verb.Say(w, "revoked %s; `pontoon policy status --failing` lists the affected tags", target)
+			verb.Say(w, "revocations are not replicated: repeat this command in each registry that has a replicated copy")
 			if r.GetRepositories() != "**" {
 				verb.Say(w, "copies in other repositories still pass, including future ones. "+
-					"To revoke it everywhere, run `pontoon signature revocation create '**' --%s %s --reason TEXT`",
+					"To revoke it in all repositories, run `pontoon signature revocation create '**' --%s %s --reason TEXT`",
 					r.GetWhat(), res.GetRevocation().GetId())
 			}
 		})

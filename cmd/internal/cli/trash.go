@@ -119,6 +119,8 @@ func (a *app) writeErasure(w io.Writer, e *adminv1.Erasure) {
 	if held := e.GetHeldSnapshots(); len(held) > 0 {
 		verb.Say(w, "these backups are on hold, and keep the layers until you delete the backups: %s", verb.Cell(held...))
 	}
+	verb.Say(w, "promoted copies, replication targets and the caches of other registries keep their images: delete them there, "+
+		"or stop Pontoon caches with `pontoon signature revocation create '**' --image DIGEST --reason TEXT`")
 }
 
 // deletionResult is the response to deleting a tag, a manifest or a repository.

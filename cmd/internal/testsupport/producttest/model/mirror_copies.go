@@ -97,6 +97,11 @@ func (s *Site) offerChange(m *Mirror, repo, tag string) {
 	if s.repo(repo).Cached != nil {
 		change.Optional = true // a queued deletion is skipped if the name now belongs to a cache
 	}
+	for _, rule := range s.policyRules(repo, Tags...) {
+		if change.Image != "" && s.revocationOf(rule.Key, Write{Repo: repo, Image: change.Image}) != met {
+			change.Optional, s.world.Disrupted["mirrors"] = true, true // a revoked image is reported, and not copied
+		}
+	}
 	switch {
 	case s.linkDown:
 		change.Due = now + retryTime + upstreamMemory

@@ -173,6 +173,9 @@ func (s *Site) checkPoliciesOnPull(p *Prediction, op Op, r *Repo, image string) 
 			p.require(s.evaluateForPull(rule, op.Repo, image, keys(r.Manifests)), PolicyOnPull)
 		}
 	}
+	if op.Tag == "" || op.Mode == "head" {
+		s.checkFormerTagsOnPull(p, op, r, image)
+	}
 	if op.Mode != "manifest" {
 		for _, child := range Images[image].Children {
 			s.checkPoliciesOnPull(p, Op{User: op.User, Repo: op.Repo}, r, child)

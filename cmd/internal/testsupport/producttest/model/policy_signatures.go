@@ -111,7 +111,12 @@ func (s *Site) revoked(names []string, repos ...string) bool {
 // signed reports whether the manifests include a signature of the image, or of its index, that none of the repositories has revoked.
 func (s *Site) signed(key, image string, manifests []string, repos ...string) bool {
 	s.touch("signatures", repos[0], image)
-	if s.revoked([]string{image, key}, repos...) {
+	indexes := filter(keys(Images), func(index string) bool {
+		exists := slices.Contains(manifests, index) || (len(repos) > 1 && s.repo(repos[1]).Manifests[index])
+		return exists && slices.Contains(Images[index].Children, image)
+	})
+	valid := filter(indexes, func(index string) bool { return !s.revoked([]string{index}, repos...) })
+	if s.revoked([]string{image, key}, repos...) || (len(indexes) > 0 && len(valid) == 0) {
 		return false
 	}
 	return slices.ContainsFunc(manifests, func(whole string) bool {
@@ -144,4 +149,22 @@ func (s *Site) revocationOf(key string, w Write) compliance {
 		return undecided
 	}
 	return met
+}
+
+// checkFormerTagsOnPull applies the signature rules of the former tags of a revoked image and its indexes.
+func (s *Site) checkFormerTagsOnPull(p *Prediction, op Op, r *Repo, image string) {
+	for _, f := range r.History {
+		if f.Tag == "" || !slices.Contains(append(r.parents(image), image), f.Image) {
+			continue
+		}
+		for _, rule := range s.policyRules(op.Repo, f.Tag) {
+			if rule.Key != "" && rule.RefusePulls && !s.can(op.User, "push", op.Repo) {
+				revoked := s.revocationOf(rule.Key, Write{Repo: op.Repo, Image: image})
+				if !s.revoked([]string{image}, op.Repo) {
+					revoked = min(revoked, undecided)
+				}
+				p.require(min(revoked, s.evaluateForPull(rule, op.Repo, image, keys(r.Manifests))), PolicyOnPull)
+			}
+		}
+	}
 }

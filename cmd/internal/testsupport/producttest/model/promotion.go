@@ -40,6 +40,9 @@ func promote(s *Site, p *Prediction, op Op) {
 		p.Refuse(Absent, NotFound, Refused)
 		return
 	}
+	if !s.can(op.User, "push", op.From) {
+		s.checkPoliciesOnPull(p, Op{User: op.User, Repo: op.From}, source, image)
+	}
 	w := Write{
 		Via: "promotion", User: op.User, From: op.From, Repo: op.Repo, Tag: op.Tag, Image: image,
 		With: slices.Concat(Images[image].Children, source.closure(image)),

@@ -121,7 +121,18 @@ func (s *Site) expired(repo, name string) (may, must bool) {
 	}
 	var deletion Prediction
 	s.checkDeleteTag(&deletion, "", repo, name)
-	return !deletion.Refused(), !deletion.Refused() && allSure
+	return !deletion.Refused(), !deletion.Refused() && allSure && !s.mayNeedImage(repo, tag.Image)
+}
+
+// mayNeedImage reports whether a protected former tag or a tagged platform may keep the last tag of an image.
+func (s *Site) mayNeedImage(repo, image string) bool {
+	r := s.Repos[repo]
+	for _, platform := range Images[image].Children {
+		if tags := r.tagsOf(platform); len(tags) > 0 && len(s.policyRules(repo, tags...)) > 0 {
+			return true
+		}
+	}
+	return slices.ContainsFunc(r.History, func(f Former) bool { return f.Image == image && f.Tag != "" && s.undeletable("", repo, f.Tag) })
 }
 
 // expectExpired predicts the tags of a project that the rules delete, among those of a saved plan if there is one.

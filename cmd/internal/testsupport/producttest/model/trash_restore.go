@@ -89,6 +89,10 @@ func (s *Site) checkRestore(p *Prediction, op Op, from *Repo, f Former, all []Fo
 // restoreTag restores the previous value of Tag, or its last value with Image.
 func restoreTag(s *Site, p *Prediction, op Op) {
 	from, values := s.findFormer(p, op, func(f Former) bool { return f.Tag == op.Tag && (op.Image == "" || f.Image == op.Image) })
+	if current := s.repo(op.Repo).Tags[op.Tag]; len(values) > 0 && op.Image == "" && current.Restored && current.Image != values[0].Image {
+		p.Refuse(NewerPush, Refused, NotFound) // a repeated rollback does not undo itself
+		return
+	}
 	s.restoreValues(p, op, from, values)
 }
 
@@ -153,8 +157,14 @@ func restoreRepo(s *Site, p *Prediction, op Op) {
 	}
 	deleted, exists := s.Deleted[op.Repo], s.Repos[op.Repo] != nil
 	from := &Repo{}
-	if len(deleted) > 0 && slices.Contains(s.lives(op.User, op.Repo), deleted[len(deleted)-1]) {
-		from = deleted[len(deleted)-1]
+	last := len(deleted) - 1
+	for i, r := range deleted { // skip those with an empty trash
+		if len(r.trashed()) > 0 {
+			last = i
+		}
+	}
+	if last >= 0 && slices.Contains(s.lives(op.User, op.Repo), deleted[last]) {
+		from = deleted[last]
 	}
 	values := from.latest(func(f Former) bool { return f.Ended == from.Ended })
 	if len(values) == 0 {
@@ -167,7 +177,7 @@ func restoreRepo(s *Site, p *Prediction, op Op) {
 	mixes := s.isCache(op.Repo) && from.Cached == nil
 	if nameFree && !s.frozen(op.Repo) && !mixes && slices.ContainsFunc(values, func(f Former) bool { return f.Held }) {
 		p.Attempt = func() {
-			s.Repos[op.Repo], s.Deleted[op.Repo] = from, deleted[:len(deleted)-1]
+			s.Repos[op.Repo], s.Deleted[op.Repo] = from, slices.Concat(deleted[:last], deleted[last+1:])
 			s.restoreAliases(op.Repo, from)
 		}
 	}
