@@ -203,6 +203,25 @@ func (v *View) Backups() ([]BackupItem, error) {
 	return all, err
 }
 
+// LacksBackup reports whether a backup of this incarnation, with the given index and wall time, is known to be from another
+// history. The index alone does not show that, because a reverted cluster reaches it again.
+func (v *View) LacksBackup(index uint64, wall int64) (bool, error) {
+	var first, last, opened int64 // the wall times of events up to index
+	v.scan(prefixKey(nil, rangeEvent), nil, func(key, value []byte) bool {
+		var e metav1.Event
+		if at, _ := cutPosition(key[1:]); at > index || !v.decode(key, value, &e) {
+			return false
+		}
+		first, last = cmp.Or(first, e.GetWallTime()), e.GetWallTime()
+		if e.GetAction() == metav1.Action_ACTION_OPEN_BACKUP {
+			opened = last
+		}
+		return true
+	})
+	neverOpened := first != 0 && max(first, opened) < wall-hour // The view of a backup is taken right after it is opened.
+	return index > v.Index() || last > wall || neverOpened, v.err
+}
+
 // OldestRestorable returns the oldest index that a backup protects. Only keys that were marked for deletion before that
 // index may be deleted (GC-6). found is false if no backup protects anything.
 func (v *View) OldestRestorable() (index uint64, found bool, err error) {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"slices"
 
 	"github.com/pontoon-registry/pontoon/meta/kv"
 	"github.com/pontoon-registry/pontoon/meta/policy"
@@ -18,6 +19,8 @@ const (
 	// restoreTime is how far a restore advances cluster time, so that the deadlines that the old cluster reported pass
 	// soon.
 	restoreTime = 24 * hour
+	// maxEarlierRestores limits Restored.earlier.
+	maxEarlierRestores = 100
 )
 
 // ErrUnrestored is returned for a store in which a Restore did not finish. Its contents must not be used.
@@ -68,6 +71,20 @@ func Restore(store *kv.Store, to Restoration) (err error) {
 		return fmt.Errorf("restore state: %w", r.err)
 	}
 	return nil
+}
+
+// RestoreSources returns the sources of the restores that have led to a cluster, newest first.
+func RestoreSources(s *metav1.System) []*metav1.Restored {
+	if s.GetRestored() == nil {
+		return nil
+	}
+	return append([]*metav1.Restored{s.GetRestored()}, s.GetRestored().GetEarlier()...)
+}
+
+// InLineage reports whether clusterID is the ID of s, or of one of its RestoreSources.
+func InLineage(s *metav1.System, clusterID string) bool {
+	isSource := func(r *metav1.Restored) bool { return r.GetClusterId() == clusterID }
+	return clusterID == s.GetClusterId() || slices.ContainsFunc(RestoreSources(s), isSource)
 }
 
 // restorer holds the state of one Restore.
@@ -309,9 +326,14 @@ func (r *restorer) writeIdentity() {
 	if r.system.GetVersion() < version10 && row.GetVersion() >= version10 {
 		r.put(prefixKey(nil, rangeActivityBackfill), &metav1.ActivityBackfill{Next: prefixKey(nil, rangeRepository)})
 	}
+	earlier := RestoreSources(row)
 	row.Restored = &metav1.Restored{
 		ClusterId: row.GetClusterId(), Epoch: row.GetEpoch(), Incarnation: row.GetIncarnation(),
 		Index: r.from, WallTime: r.wall, RestoredWallTime: r.to.WallTime, Paused: true,
+	}
+	if len(earlier) > 0 && row.GetVersion() >= version12 {
+		earlier[0].Earlier = nil
+		row.Restored.Earlier = earlier[:min(len(earlier), maxEarlierRestores)]
 	}
 	row.ClusterId, row.Epoch, row.Life, row.Incarnation = r.to.ClusterID, r.to.Epoch, r.to.Life, row.GetIncarnation()+1
 	row.Term, row.Leader, row.Uploads, row.MemberIncarnation = r.term, "", 0, 0

@@ -126,3 +126,30 @@ func TestRestoreRejectsAccessRulesOfAnotherCluster(t *testing.T) {
 		t.Errorf("got %v", err)
 	}
 }
+
+func TestRepeatedRestoresKeepTheirSources(t *testing.T) {
+	l, to := newTimeline(t), aRestoration
+	l.do(`raise_version {version: 12}`)
+	s := l.State
+	for _, id := range []string{"a1", "b2", "c3"} {
+		to.ClusterID, to.Epoch = id, id
+		s = restored(t, imported(t, s), to)
+	}
+	v := s.View()
+	defer v.Close()
+	if len(RestoreSources(v.system)) != 3 || !InLineage(v.system, "a1") || InLineage(v.system, "other") {
+		t.Errorf("got %v", v.system.GetRestored())
+	}
+}
+
+func TestARevertedStateLacksABackupEvenAtItsIndex(t *testing.T) {
+	l := newTimeline(t)
+	l.do(fmt.Sprintf(`open_backup {id: %q place: "file"}`, strings.Repeat("a", idLength)))
+	v := l.View()
+	defer v.Close()
+	for offset, want := range map[int64]bool{0: false, -1: true} {
+		if got, err := v.LacksBackup(v.Index(), v.WallTime()+offset); got != want || err != nil {
+			t.Errorf("offset %d: got %v, %v", offset, got, err)
+		}
+	}
+}

@@ -29,6 +29,20 @@ func IsClientChange(c *metav1.Command) bool {
 	return method != "" && method != "system"
 }
 
+// mayRevokeAccess reports whether a state from before an event may accept a credential or a request that is denied after it.
+func mayRevokeAccess(action metav1.Action) bool {
+	switch action {
+	case metav1.Action_ACTION_APPLY_POLICY, metav1.Action_ACTION_REVOKE_SECRET, metav1.Action_ACTION_DISABLE_SUBJECT,
+		metav1.Action_ACTION_REMOVE_ROBOT, metav1.Action_ACTION_UPDATE_ROBOT, metav1.Action_ACTION_DELETE_USER,
+		metav1.Action_ACTION_RESET_PASSWORD, metav1.Action_ACTION_SET_PASSWORD, metav1.Action_ACTION_ENROLL_TOTP,
+		metav1.Action_ACTION_SUSPEND_ACCOUNT, metav1.Action_ACTION_FORGET_ACCOUNT, metav1.Action_ACTION_MOVE_USER,
+		metav1.Action_ACTION_UPDATE_PROJECT, metav1.Action_ACTION_DELETE_PROJECT, metav1.Action_ACTION_SET_MEMBER,
+		metav1.Action_ACTION_REMOVE_MEMBER, metav1.Action_ACTION_REVOKE_SIGNATURES:
+		return true
+	}
+	return false
+}
+
 // Timelines returns the clock, which has the last entry and the last client change, and the timelines, oldest first. Below version
 // 12, the clock has only times and there are no timelines.
 func (v *View) Timelines() (*metav1.Clock, []*metav1.Timeline, error) {
@@ -44,14 +58,18 @@ func (r *rows) precedesTimeline(index uint64) bool {
 }
 
 // recordEntry adds an entry to the clock after its commands were applied, and starts a timeline if it is the first of its term
-// (META-25). changed is the highest change.changed of the commands.
-func (b *applyBatch) recordEntry(e LogEntry, before *metav1.Clock, changed uint64) error {
+// (META-25). changed is the highest change.changed of the commands, and revoked is true if any has set change.revokesAccess.
+func (b *applyBatch) recordEntry(e LogEntry, before *metav1.Clock, changed uint64, revoked bool) error {
 	t := &b.txn
 	t.reset(b)
 	b.clock.Index, b.clock.Term = e.Index, e.Term
 	b.clock.ChangedIndex, b.clock.ChangedWallTime = before.GetChangedIndex(), before.GetChangedWallTime()
 	if changed > before.GetChangedIndex() {
 		b.clock.ChangedIndex, b.clock.ChangedWallTime = changed, b.clock.GetWallTime()
+	}
+	b.clock.RevokedWallTime = before.GetRevokedWallTime()
+	if revoked {
+		b.clock.RevokedWallTime = max(b.clock.GetWallTime(), before.GetRevokedWallTime()+1)
 	}
 	t.put(prefixKey(nil, rangeClock), b.clock)
 

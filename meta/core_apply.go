@@ -151,7 +151,7 @@ func (b *applyBatch) applyCommands(e LogEntry) ([]*metav1.Result, error) {
 		return nil, fmt.Errorf("entry format %d: %w", f, ErrFormat)
 	}
 	b.events = 0
-	before, changed := b.clock, uint64(0)
+	before, changed, revoked := b.clock, uint64(0), false
 	if err := b.advanceClock(&entry); err != nil {
 		return nil, err
 	}
@@ -169,11 +169,12 @@ func (b *applyBatch) applyCommands(e LogEntry) ([]*metav1.Result, error) {
 		}
 		results[i] = r
 		changed = max(changed, b.txn.changed)
+		revoked = revoked || b.txn.revokesAccess
 	}
 	if b.system.GetVersion() < version12 {
 		return results, nil
 	}
-	return results, b.recordEntry(e, before, changed)
+	return results, b.recordEntry(e, before, changed, revoked)
 }
 
 // advanceClock sets the cluster's clock from a log entry. Cluster time never goes backward (META-1).

@@ -37,6 +37,8 @@ type change struct {
 	verdicts *metav1.VerdictPolicy
 	// changed is the log index that the command makes a client change, or 0.
 	changed uint64
+	// revokesAccess is true if the command may have revoked access.
+	revokesAccess bool
 	// events counts the events that the log entry has written so far.
 	events uint32
 	// dryRun is true if the command is only tried in a View.
@@ -129,7 +131,7 @@ func (t *change) del(key []byte) {
 
 // reset discards the command's changes.
 func (t *change) reset(b *applyBatch) {
-	t.changed = 0
+	t.changed, t.revokesAccess = 0, false
 	t.buf.reset()
 	t.events, t.decoder = b.events, b.decoder()
 	t.system, t.rules, t.verdicts = b.system, b.rules, b.verdicts

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"connectrpc.com/connect"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/pontoon-registry/pontoon/api/internal/budget"
 	"github.com/pontoon-registry/pontoon/meta"
@@ -65,6 +66,7 @@ func (i interceptor) WrapUnary(next connect.UnaryFunc) connect.UnaryFunc {
 				return err
 			}
 			i.warnOfAliases(ctx, req, res)
+			i.warnIfOutdated(ctx, res)
 			if !isAnonymous(ctx) {
 				return nil
 			}
@@ -76,6 +78,20 @@ func (i interceptor) WrapUnary(next connect.UnaryFunc) connect.UnaryFunc {
 		}
 		return res, nil
 	}
+}
+
+// warnIfOutdated adds a warning to the response to a change, such as a revocation, that the newer state of the cluster will lack.
+func (i interceptor) warnIfOutdated(ctx context.Context, res connect.AnyResponse) {
+	response, ok := res.Any().(proto.Message)
+	if !ok || i.ledger == nil || methodOf(ctx).eventAction == "" {
+		return
+	}
+	_ = i.ledger.View(ctx, meta.Read{Local: true}, func(v *meta.View) error { // The call has succeeded in any case.
+		if cause, _ := v.Outdated(); cause != "" {
+			addWarnings(response.ProtoReflect(), []string{"this cluster is outdated and paused: repeat this change in the newer state"})
+		}
+		return nil
+	})
 }
 
 // WrapStreamingHandler implements connect.Interceptor.

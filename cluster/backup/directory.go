@@ -13,6 +13,7 @@ import (
 	"strings"
 	"syscall"
 
+	"github.com/pontoon-registry/pontoon/blobs/crypt"
 	"github.com/pontoon-registry/pontoon/blobs/fs"
 	"github.com/pontoon-registry/pontoon/cluster/disk"
 	"github.com/pontoon-registry/pontoon/meta"
@@ -163,15 +164,47 @@ func (d *Directory) CreateSnapshot() (*os.File, error) {
 	return os.OpenFile(d.snapshotPath(unfinishedName), os.O_CREATE|os.O_TRUNC|os.O_RDWR, 0o600)
 }
 
-// CheckCluster returns ErrOtherCluster unless the newest snapshot, if any, is of the given cluster or of the one from which it was
+// CheckCluster returns ErrOtherCluster unless the newest snapshot, if any, is of the given cluster or of one from which it was
 // restored.
 func (d *Directory) CheckCluster(s *metav1.System) error {
 	newest, err := d.Newest("")
 	if errors.Is(err, ErrNoSnapshot) {
 		return nil
 	}
-	if err == nil && newest.ClusterID != s.GetClusterId() && newest.ClusterID != s.GetRestored().GetClusterId() {
+	if err == nil && !meta.InLineage(s, newest.ClusterID) {
 		return fmt.Errorf("%s %w, %s: choose another directory", d.path, ErrOtherCluster, newest.ClusterID)
+	}
+	return err
+}
+
+// CheckContinues is CheckCluster for the state that v sees. It also returns an error if that state may lack changes of the newest
+// snapshot, which it would hide from restores, and which Prune would delete.
+func (d *Directory) CheckContinues(v *meta.View, keys crypt.Keys) error {
+	system, err := v.System()
+	if err := cmp.Or(err, d.CheckCluster(system)); err != nil {
+		return err
+	}
+	newest, err := d.Newest("")
+	if errors.Is(err, ErrNoSnapshot) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	if cause, _ := v.Outdated(); cause != "" || system.GetRecovered().GetPaused() {
+		return errors.New("this cluster is outdated or recovered, and is paused: see `pontoon status`, or choose another directory")
+	}
+	if newest.ClusterID != system.GetClusterId() || newest.Incarnation < system.GetIncarnation() {
+		return nil // An operator has chosen this history.
+	}
+	lacks := newest.Incarnation > system.GetIncarnation() || newest.Index > v.Index()
+	if s, openErr := OpenFileWithKeys(newest.Path, keys); openErr == nil { // A damaged snapshot must stay replaceable.
+		diverged, readErr := v.LacksBackup(newest.Index, s.Manifest().WallTime)
+		lacks, err = lacks || diverged, errors.Join(readErr, s.Close())
+	}
+	if err == nil && lacks {
+		return fmt.Errorf("%s has a state that this cluster lacks, as after a revert to a disk snapshot: "+
+			"restore that backup, or choose another directory", newest.Path)
 	}
 	return err
 }

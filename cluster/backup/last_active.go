@@ -1,7 +1,6 @@
 package backup
 
 import (
-	"cmp"
 	"context"
 	"maps"
 	"slices"
@@ -9,63 +8,58 @@ import (
 	"github.com/pontoon-registry/pontoon/blobs"
 )
 
-// activity is the period that the backups of one cluster cover, in Unix nanoseconds.
-type activity struct {
-	clusterID   string
-	first, last int64
+// Activity describes the backups of one cluster.
+type Activity struct {
+	ClusterID string
+	// Incarnation is that of the newest snapshot. A restored cluster has a higher one than its source had.
+	Incarnation uint64
+	// First and Last are the period that the backups cover, in Unix nanoseconds. Err is set if that could not be read.
+	First, Last int64
+	Err         error
 }
 
-// LastActive returns the cluster with the most recent state in an archive, or "" if the archive has no complete snapshot.
-// concurrent is true if another cluster was running when the backups of that cluster began, as during a drill.
-func LastActive(ctx context.Context, archive blobs.Archive) (clusterID string, concurrent bool, err error) {
+// ListActivity describes each cluster that has a complete snapshot in an archive. It reads periods only if there are several.
+func ListActivity(ctx context.Context, archive blobs.Archive) (clusters []Activity, _ error) {
 	all, err := List(ctx, archive, "")
 	if err != nil {
-		return "", false, err
+		return nil, err
 	}
 	snapshots := map[string][]Place{}
 	for _, s := range all {
 		if s.Complete && !s.IsGuest() {
-			clusterID = s.ClusterID
-			snapshots[clusterID] = append(snapshots[clusterID], s.Place)
+			snapshots[s.ClusterID] = append(snapshots[s.ClusterID], s.Place)
 		}
 	}
-	if len(snapshots) < 2 {
-		return clusterID, false, nil
-	}
-	var periods []activity
 	for _, id := range slices.Sorted(maps.Keys(snapshots)) {
-		period, err := readActivity(ctx, archive, snapshots[id])
-		if err != nil {
-			return "", false, err
+		places := snapshots[id]
+		a := Activity{ClusterID: id, Incarnation: places[len(places)-1].Incarnation}
+		if len(snapshots) > 1 {
+			a.Err = a.readPeriod(ctx, archive, places[0], places[len(places)-1])
 		}
-		periods = append(periods, period)
+		clusters = append(clusters, a)
 	}
-	latest := slices.MaxFunc(periods, func(a, b activity) int { return cmp.Compare(a.last, b.last) })
-	concurrent = slices.ContainsFunc(periods, func(a activity) bool { return a.first < latest.first && latest.first < a.last })
-	return latest.clusterID, concurrent, nil
+	return clusters, nil
 }
 
-// readActivity reads the times from the contents of the objects, because copying a bucket changes their modification times.
-func readActivity(ctx context.Context, archive blobs.Archive, snapshots []Place) (a activity, err error) {
-	newest := snapshots[len(snapshots)-1]
-	a.clusterID = newest.ClusterID
-	if a.first, err = readWallTime(ctx, archive, snapshots[0]); err != nil {
-		return a, err
+// readPeriod reads the times from the contents of the objects, because copying a bucket changes their modification times.
+func (a *Activity) readPeriod(ctx context.Context, archive blobs.Archive, oldest, newest Place) (err error) {
+	if a.First, err = readWallTime(ctx, archive, oldest); err != nil {
+		return err
 	}
-	if a.last, err = readWallTime(ctx, archive, newest); err != nil {
-		return a, err
+	if a.Last, err = readWallTime(ctx, archive, newest); err != nil {
+		return err
 	}
 	log := OpenLog(archive, newest.ClusterID, newest.Incarnation)
 	segments, err := log.Segments(ctx)
 	if err != nil || len(segments) == 0 {
-		return a, err
+		return err
 	}
 	segment, err := log.Read(ctx, segments[len(segments)-1])
 	if err != nil {
-		return a, err
+		return err
 	}
-	a.last = max(a.last, segment.WallTime)
-	return a, nil
+	a.Last = max(a.Last, segment.WallTime)
+	return nil
 }
 
 func readWallTime(ctx context.Context, archive blobs.Archive, place Place) (int64, error) {

@@ -68,6 +68,8 @@ type Loaded struct {
 	Replayed int64
 	// Regional is true if the cluster had a store in each region. No single store is then known to have all layers.
 	Regional bool
+	// Revoked is the wall time of the last change that may have revoked access, or 0 if none is recorded.
+	Revoked int64
 	// reachedEnd is true if the log was read to its end.
 	reachedEnd bool
 }
@@ -98,6 +100,8 @@ func Load(ctx context.Context, s *Snapshot, store *kv.Store, to Target, progress
 	v := l.state.View()
 	defer v.Close()
 	at.Regional = v.RegionStores().Enabled()
+	clock, _, _ := v.Timelines() // The next call returns the error.
+	at.Revoked = clock.GetRevokedWallTime()
 	at.System, err = v.System()
 	return at, err
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/pontoon-registry/pontoon/meta"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
@@ -35,15 +36,17 @@ func (m Mark) Unproven(ctx context.Context, s *metav1.System, index uint64) (str
 // lineageOf compares the marker o with a state that has the system row s and the given index. marked is false if there is
 // no marker.
 func lineageOf(o Ownership, marked bool, s *metav1.System, index uint64) lineage {
-	switch r := s.GetRestored(); {
+	switch {
 	case !marked:
 		return lineage{fmt.Sprintf("it has no ownership marker %s: it may not be the store that holds the layers", MarkName)}
 	case o.Cluster == s.GetClusterId() && o.Epoch == s.GetEpoch():
 		return compareSweptIndex(o, s.GetIncarnation(), index)
-	case o.Cluster == r.GetClusterId() && o.Epoch == r.GetEpoch():
-		// The restored cluster never took ownership. The original kept sweeping, and both share the log up to the restore
-		// point.
-		return compareSweptIndex(o, r.GetIncarnation(), r.GetIndex())
+	}
+	for _, r := range meta.RestoreSources(s) {
+		if o.Cluster == r.GetClusterId() && o.Epoch == r.GetEpoch() {
+			// No restored cluster took ownership. The original kept sweeping, and all share its log up to the restore point.
+			return compareSweptIndex(o, r.GetIncarnation(), r.GetIndex())
+		}
 	}
 	return lineage{fmt.Sprintf("it belongs to cluster %s, which the backup has no record of", o.Cluster)}
 }

@@ -13,6 +13,7 @@ func TestLineageOf(t *testing.T) {
 	}
 	c := &metav1.System{ClusterId: "c", Epoch: "e-c", Incarnation: 2}
 	n := &metav1.System{ClusterId: "n", Epoch: "e-n", Incarnation: 3, Restored: &metav1.Restored{ClusterId: "c", Epoch: "e-c", Incarnation: 2, Index: 100}}
+	again := &metav1.System{ClusterId: "m", Restored: &metav1.Restored{ClusterId: "n", Earlier: []*metav1.Restored{n.GetRestored()}}}
 	for name, x := range map[string]struct {
 		mark   Ownership
 		marked bool
@@ -31,6 +32,8 @@ func TestLineageOf(t *testing.T) {
 		"restored from the owner, which swept no further": {o("c", 2, 100), true, n, 1 << 33, true},
 		"restored from the owner, which swept on":         {o("c", 2, 101), true, n, 1 << 33, false},
 		"restored from the owner, which was recovered":    {o("c", 3, 40), true, n, 1 << 33, false},
+		"restored twice, not swept since":                 {o("c", 2, 100), true, again, 1 << 34, true},
+		"restored twice, and swept since":                 {o("c", 2, 101), true, again, 1 << 34, false},
 		"taken by another cluster":                        {o("x", 1, 0), true, c, 50, false},
 		"taken by the one that was restored from it":      {o("n", 3, 1<<33), true, c, 50, false},
 		"no mark": {Ownership{}, false, c, 50, false},

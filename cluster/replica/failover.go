@@ -90,6 +90,12 @@ func (m Marker) FailoverFrom(cluster string) *Failover {
 	return nil
 }
 
+// FailedOverTo reports whether a failover from the lineage of system has led to holder, the cluster that now has the replica as its
+// primary store. It is false if system is or continues holder.
+func (m Marker) FailedOverTo(holder string, system *metav1.System) bool {
+	return m.Failover != nil && holder != "" && meta.InLineage(system, m.Failover.From.Cluster) && !meta.InLineage(system, holder)
+}
+
 // hasFailoverFreeze reports whether freezeIfFailedOver has frozen the cluster.
 func hasFailoverFreeze(v *meta.View) (bool, error) {
 	cause, _ := v.Outdated()

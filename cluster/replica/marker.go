@@ -74,12 +74,12 @@ func (m Marker) HasPredecessor(cluster string) bool {
 	return slices.ContainsFunc(m.Predecessors, func(o owner.Ownership) bool { return o.Cluster == cluster })
 }
 
-// belongsToPredecessor reports whether the owner is another incarnation of the cluster, or the cluster from which it was restored.
+// belongsToPredecessor reports whether the owner is another incarnation of the cluster, or a cluster from which it was restored.
 func (m Marker) belongsToPredecessor(system *metav1.System) bool {
 	if m.Owner.Cluster == system.GetClusterId() {
 		return !m.Owner.Same(owner.OwnershipOf(system))
 	}
-	return m.Owner.Cluster == system.GetRestored().GetClusterId()
+	return meta.InLineage(system, m.Owner.Cluster)
 }
 
 // belongsToSuccessor reports whether the owner was restored from the cluster, and has claimed the replica without a failover.

@@ -79,6 +79,7 @@ func (a *app) revokeSecret(cmd *cobra.Command, subject, id string) error {
 	if err != nil {
 		return err
 	}
+	verb.Warn(cmd.ErrOrStderr(), res.GetWarnings())
 	return a.show(res, func(w io.Writer) {
 		if id != "" && res.GetRevoked() == 0 {
 			verb.Say(w, "this secret of %s was already revoked", res.GetSubject())

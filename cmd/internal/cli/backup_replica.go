@@ -142,34 +142,6 @@ func (s *snapshotSource) currentCluster(ctx context.Context, m replica.Marker) s
 	return current[0]
 }
 
-// lastActiveCluster returns the cluster with the most recent backup if it owns the store, and otherwise "". An unattended restore
-// also accepts a cluster that has not taken ownership yet, unless it may be a drill.
-func (s *snapshotSource) lastActiveCluster(ctx context.Context, unattended bool) string {
-	id, concurrent, err := backup.LastActive(ctx, s.archive)
-	if err != nil {
-		return "" // Opening the snapshot reports the error, or asks for --cluster.
-	}
-	if s.hasOnlyCluster(ctx, id) || (unattended && !concurrent) || s.isOwnedBy(ctx, id) {
-		return id
-	}
-	return ""
-}
-
-// hasOnlyCluster reports whether no other cluster has a complete snapshot in the location.
-func (s *snapshotSource) hasOnlyCluster(ctx context.Context, clusterID string) bool {
-	all, err := backup.List(ctx, s.archive, "")
-	isOther := func(stored backup.Stored) bool {
-		return stored.Complete && !stored.IsGuest() && stored.ClusterID != clusterID
-	}
-	return err == nil && !slices.ContainsFunc(all, isOther)
-}
-
-// isOwnedBy reports whether the location has a readable ownership marker that names the cluster.
-func (s *snapshotSource) isOwnedBy(ctx context.Context, clusterID string) bool {
-	holder, _, err := owner.MarkIn(s.objects, slog.New(slog.DiscardHandler)).Owner(ctx)
-	return err == nil && holder == clusterID
-}
-
 // expectCopiedLog makes a missing end of the log an error, if the replica's marker says how far the log was copied.
 func expectCopiedLog(s *backup.Snapshot, m replica.Marker) {
 	if from := m.Source(); from.Cluster == s.Manifest().ClusterID && from.Incarnation == s.Manifest().Incarnation {

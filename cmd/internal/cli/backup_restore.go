@@ -17,6 +17,7 @@ import (
 	"github.com/pontoon-registry/pontoon/cluster/owner"
 	"github.com/pontoon-registry/pontoon/cluster/standby"
 	"github.com/pontoon-registry/pontoon/cmd/config"
+	"github.com/pontoon-registry/pontoon/cmd/internal/recovery/outdated"
 	"github.com/pontoon-registry/pontoon/cmd/internal/storage"
 	"github.com/pontoon-registry/pontoon/meta/units"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
@@ -27,7 +28,7 @@ type snapshotRestoreOptions struct {
 	snapshotSelection
 	ifEmpty, acceptMissing     bool
 	revokeSecrets, keepSecrets bool
-	fromReplica                bool
+	fromReplica, acceptReaders bool
 }
 
 func newBackupRestore(a *app) *cobra.Command {
@@ -74,6 +75,8 @@ func newBackupRestore(a *app) *cobra.Command {
 		"do nothing and exit with code 0 if the data directory contains a node, or a cluster runs at cluster.join")
 	cmd.Flags().BoolVar(&opts.acceptMissing, "accept-missing", false,
 		"check every layer, list the missing ones, mark them as lost, and continue")
+	cmd.Flags().BoolVar(&opts.acceptReaders, "accept-readers", false,
+		"continue even if all users or anonymous users could pull images that were deleted or moved after the restore point")
 	cmd.Flags().BoolVar(&opts.revokeSecrets, "revoke-secrets", false,
 		"revoke all robot secrets, personal access tokens and passwords of local users, even if the newest permissions are available")
 	cmd.Flags().BoolVar(&opts.keepSecrets, "keep-secrets", false,
@@ -131,11 +134,8 @@ func (a *app) restoreSnapshot(ctx context.Context, opts snapshotRestoreOptions) 
 	if len(c.Regions) > 0 {
 		into.Region, into.Location = c.Cluster.Region, store.Location()
 	}
-	result := &restoredSnapshot{from: from.Manifest()}
-	if result.Loaded, err = from.load(ctx, into.Store(), a.startProgress()); err != nil {
-		return opts.suggestReplicaCopy(source, result.from.ClusterID, err)
-	}
-	if err := checkNotADrill(ctx, opts, from, result.System); err != nil {
+	result, err := a.loadForRestore(ctx, c.Config, opts, from, store, into.Store())
+	if err != nil {
 		return err
 	}
 	dir, inUse := from.source.directory, false
@@ -150,7 +150,7 @@ func (a *app) restoreSnapshot(ctx context.Context, opts snapshotRestoreOptions) 
 	if err != nil {
 		return err
 	}
-	if result.permissions, err = a.bootstrapWithPermissions(ctx, into, from, result.Loaded); err != nil {
+	if result.permissions, err = a.bootstrapWithPermissions(ctx, into, from, result, opts.acceptReaders); err != nil {
 		return err
 	}
 	if roles := store.Roles(); roles != nil {
@@ -191,6 +191,8 @@ type restoredSnapshot struct {
 	*backup.Loaded
 	from        *backup.Manifest
 	permissions *restoredPermissions
+	// heads is the latest state of the old cluster that the store records.
+	heads outdated.Progress
 	// system is the system record of the new cluster.
 	system *metav1.System
 	// checkReason explains why layers may have been deleted, and is empty otherwise. missing lists the layers that were

@@ -59,7 +59,7 @@ func checkNotADrill(ctx context.Context, opts snapshotRestoreOptions, from *open
 	}
 	point := backup.Position{Incarnation: origin.GetIncarnation(), Index: origin.GetIndex()}
 	last, err := backup.LastPosition(ctx, source.archive, origin.GetClusterId(), point)
-	if err != nil || last.Compare(point) <= 0 || source.isOwnedBy(ctx, system.GetClusterId()) {
+	if err != nil || last.Compare(point) <= 0 || source.storeOwner(ctx) == system.GetClusterId() {
 		return err
 	}
 	return fmt.Errorf("cluster %s ran last, but may be a drill: it lacks later changes of cluster %s. Choose one of them with --cluster",

@@ -12,14 +12,15 @@ import (
 	"github.com/pontoon-registry/pontoon/cmd/config"
 	"github.com/pontoon-registry/pontoon/cmd/internal/storage"
 	"github.com/pontoon-registry/pontoon/cmd/verb"
+	"github.com/pontoon-registry/pontoon/meta"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
 // checkStoreMayBeFilled returns the owner of the store. It fails if that is a cluster other than the backed-up one, whose system
-// row is s, or its predecessor.
+// row is s, or a predecessor.
 func checkStoreMayBeFilled(ctx context.Context, store *storage.OfflineStore, s *metav1.System) (string, error) {
 	id, _, err := store.OwnerMark(slog.New(slog.DiscardHandler)).Owner(ctx)
-	if err != nil || id == "" || id == s.GetClusterId() || id == s.GetRestored().GetClusterId() {
+	if err != nil || id == "" || meta.InLineage(s, id) {
 		return id, err
 	}
 	err = fmt.Errorf("nothing was restored: %s belongs to cluster %s. Configure an empty bucket or directory. If that cluster "+

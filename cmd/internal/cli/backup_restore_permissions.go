@@ -3,14 +3,20 @@ package cli
 import (
 	"bufio"
 	"context"
+	"errors"
 	"fmt"
 	"io"
+	"maps"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/pontoon-registry/pontoon/cluster"
 	"github.com/pontoon-registry/pontoon/cluster/backup"
 	"github.com/pontoon-registry/pontoon/cmd/internal/userkeys"
+	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/kv"
+	"github.com/pontoon-registry/pontoon/meta/policy"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
@@ -33,11 +39,14 @@ type restoredPermissions struct {
 // bootstrapWithPermissions turns the loaded state into a new cluster, with the permissions of the newest state that can
 // be read.
 func (a *app) bootstrapWithPermissions(
-	ctx context.Context, into *cluster.Restoration, from *openedSnapshot, loaded *backup.Loaded,
+	ctx context.Context, into *cluster.Restoration, from *openedSnapshot, restored *restoredSnapshot, acceptReaders bool,
 ) (*restoredPermissions, error) {
 	line := a.startProgress()
-	defer line.end()
-	newest, err := backup.LoadNewest(ctx, from.Snapshot, loaded, into.Scratch, loadProgress(line, "newest permissions: "))
+	newest, err := backup.LoadNewest(ctx, from.Snapshot, restored.Loaded, into.Scratch, loadProgress(line, "newest permissions: "))
+	line.end()
+	if err == nil && newest.Store != nil {
+		err = a.checkReaders(into.Store(), newest.Store, acceptReaders)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -48,6 +57,9 @@ func (a *app) bootstrapWithPermissions(
 	v := into.View()
 	defer v.Close()
 	permissions := &restoredPermissions{From: summarizeState(newest.Loaded), Revision: v.Access().Rules().Policy().GetRevision()}
+	if newest.Doubt == nil {
+		newest.Doubt = a.checkLaterRevocations(ctx, from.source, restored.heads, newest.Loaded)
+	}
 	if newest.Doubt != nil {
 		permissions.Doubt = newest.Doubt.Error()
 	}
@@ -64,6 +76,26 @@ func (a *app) bootstrapWithPermissions(
 	}
 	permissions.Secrets, err = into.LiveSecrets(time.Now())
 	return permissions, err
+}
+
+// checkReaders lists the repositories whose restored images gain readers. It fails if those include all users, unless accepted is set.
+func (a *app) checkReaders(restored, newest *kv.Store, accepted bool) error {
+	gained, err := meta.GainedReaders(restored, newest)
+	if err != nil || len(gained) == 0 {
+		return err
+	}
+	_, _ = fmt.Fprintln(a.err, "warning: the restore brings back deleted or moved images, and the newest permissions add these readers:")
+	public := false
+	for _, name := range slices.Sorted(maps.Keys(gained)) {
+		_, _ = fmt.Fprintf(a.err, "  %s  %s\n", name, quoteUnprintable(strings.Join(gained[name], ", ")))
+		public = public || slices.Contains(gained[name], policy.Anonymous) || slices.Contains(gained[name], policy.Everybody)
+	}
+	_, err = fmt.Fprintln(a.err, "Keep clients away from the restored node until you have moved, deleted or restricted them.")
+	if public && !accepted {
+		return &exitError{exitConflict, errors.New("nothing was restored: private images would become public. " +
+			"Restore to a later time, or use --accept-readers")}
+	}
+	return err
 }
 
 // revokeSecretsIfRequested revokes all secrets if the operator asks for that. If the newest permissions may be missing,

@@ -118,11 +118,11 @@ func (a *app) fillDirectory(
 	}
 	defer func() { err = errors.Join(err, state.Close()) }()
 	saved.State = summarizeState(state.Loaded)
-	if err := dir.CheckCluster(state.System); err != nil {
-		return &exitError{exitConflict, err}
-	}
 	v := state.View()
 	defer v.Close()
+	if err := dir.CheckContinues(v, keys); err != nil {
+		return &exitError{exitConflict, err}
+	}
 	if saved.Layers, err = a.saveLayers(ctx, c, dir, v, opts); err != nil {
 		return err
 	}

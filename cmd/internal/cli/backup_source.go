@@ -127,7 +127,7 @@ func parseRestoreTarget(s string, now time.Time) (backup.Target, error) {
 
 // openSnapshotSource opens the location that SRC names, without reading a snapshot.
 func openSnapshotSource(ctx context.Context, c *config.Config, src string) (*snapshotSource, error) {
-	s := &snapshotSource{close: func() error { return nil }}
+	s := &snapshotSource{cfg: c, close: func() error { return nil }}
 	var stored storage.StoredBackups
 	var err error
 	switch {
@@ -212,6 +212,7 @@ const snapshotSourceHelp = "SRC is one of:\n" +
 
 // snapshotSource is a snapshot file, a self-contained backup or a backup location.
 type snapshotSource struct {
+	cfg *config.Config
 	// file is the path of a snapshot file. If it is empty, the snapshots are in directory or archive.
 	file string
 	// directory is the self-contained backup that the source is or belongs to, or nil.

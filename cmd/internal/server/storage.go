@@ -58,8 +58,12 @@ func (r *registry) openChecks(context.Context) (err error) {
 	}
 	addLeaderJob(r.node, "verification", r.stores.Restarting(r.checks.RunVerification))
 	addLeaderJob(r.node, "scrub", r.stores.Restarting(r.checks.RunScrub))
-	if r.checks.BackupDirectory() != "" && r.node.Transport() != nil {
+	inRegions := len(r.cfg.Regions) > 0 && storage.BackupsFollowLayers(r.cfg) // The job region-backups compares those.
+	if r.cfg.Backup.Enabled && !inRegions && r.node.Transport() != nil {
 		r.addNodeJob(untilShutdown, "backup-directory", func(ctx context.Context) error {
+			if r.checks.BackupDirectory() == "" {
+				return verification.WatchLocation(ctx, r.node, r.storage.Backups.Archive, r.cfg.BackupLocation().IsBucket())
+			}
 			return verification.WatchDirectory(ctx, r.node, r.storage.Backups.Archive)
 		})
 	}

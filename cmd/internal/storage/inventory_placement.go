@@ -72,13 +72,22 @@ func (in *Inventory) inspectImported(
 // InspectReplica implements Site.Inspect for the replica.
 func (in *Inventory) InspectReplica(ctx context.Context, roles Roles) (p verification.Placement, err error) {
 	own := roles.Replica.Settings
-	p.OnDataDisk = in.OnDataDisk(own)
-	p.WithOtherStore, err = in.sharesStorage(ctx, own, roles.Primary.Settings)
+	p, err = in.placeReplica(ctx, own, roles.Primary.Settings)
 	p.RulesUnread = in.comparisonFailed(ctx, err)
 	for _, old := range in.member.ServingImports(ctx) {
 		p.WithOtherStore = max(p.WithOtherStore, in.compareLocations(own, old.Storage))
 	}
 	return in.checkRules(ctx, roles.Replica.bucket, p)
+}
+
+// placeReplica compares a replica, and the marker location that a failover needs too, with the data disk and the primary store.
+func (in *Inventory) placeReplica(ctx context.Context, own, primary config.StorageConfig) (p verification.Placement, err error) {
+	for c := &own; c != nil; c = c.Marker {
+		sharing, sharingErr := in.sharesStorage(ctx, *c, primary)
+		p.OnDataDisk, p.WithOtherStore = max(p.OnDataDisk, in.OnDataDisk(*c)), max(p.WithOtherStore, sharing)
+		err = errors.Join(err, sharingErr)
+	}
+	return p, err
 }
 
 // InspectRegion implements Site.Inspect for a regional store.

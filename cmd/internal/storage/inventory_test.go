@@ -101,3 +101,13 @@ func TestRulesThatCannotBeReadAreNeitherGoodNorBad(t *testing.T) {
 		}
 	}
 }
+
+func TestAReplicaDependsOnItsMarkerLocation(t *testing.T) {
+	const login = "region: us-east-1, accesskey: a, secretkey: b, regionendpoint: 'http://127.0.0.1:1'"
+	c := parseConfig(t, "version: 0.1\nstorage: {s3: {bucket: main, rootdirectory: /registry, "+login+"}}\n"+
+		"replica: {s3: {bucket: far, "+login+"}, marker: {s3: {bucket: main, rootdirectory: /markers, "+login+"}}}")
+	in := &Inventory{cfg: c.Config}
+	if p, err := in.placeReplica(t.Context(), c.Replica.Storage, c.Storage); err != nil || p.WithOtherStore != verification.Shared {
+		t.Errorf("got %+v, %v", p, err)
+	}
+}

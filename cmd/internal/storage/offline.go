@@ -13,6 +13,7 @@ import (
 	"github.com/pontoon-registry/pontoon/cluster/owner"
 	"github.com/pontoon-registry/pontoon/cluster/replica"
 	"github.com/pontoon-registry/pontoon/cmd/config"
+	"github.com/pontoon-registry/pontoon/cmd/internal/recovery/outdated"
 	"github.com/pontoon-registry/pontoon/meta"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
@@ -128,7 +129,9 @@ type storeMarkers struct {
 	// owner is the cluster that has the store as its primary store, or empty.
 	owner   string
 	replica bool
-	err     error
+	// marker is the replica's marker, if replica is true.
+	marker replica.Marker
+	err    error
 }
 
 func readStoreMarkers(ctx context.Context, c config.StorageConfig, section string) (m storeMarkers) {
@@ -140,12 +143,39 @@ func readStoreMarkers(ctx context.Context, c config.StorageConfig, section strin
 	}
 	defer func() { _ = s.close() }() // only read
 	holder, _, ownerErr := s.mark(slog.New(slog.DiscardHandler)).Owner(ctx)
-	_, _, err = replica.ReadMarker(ctx, s.Objects)
-	m = storeMarkers{location: s.Location, owner: holder, replica: err == nil, err: ownerErr}
+	marker, _, err := replica.ReadMarker(ctx, s.Objects)
+	m = storeMarkers{location: s.Location, owner: holder, replica: err == nil, marker: marker, err: ownerErr}
 	if m.err == nil && !errors.Is(err, blobs.ErrNotFound) {
 		m.err = err
 	}
 	return m
+}
+
+// ReadOwner returns the cluster that owns the primary store, or "" if that is unknown.
+func ReadOwner(ctx context.Context, c *config.Config) string {
+	c, _, err := applyStoreRoles(ctx, c)
+	if err != nil {
+		return ""
+	}
+	return readStoreMarkers(ctx, c.Storage, c.StorageSection()).owner
+}
+
+// ReadProgress reads the heads of a cluster in the cluster's own store.
+func (s *OfflineStore) ReadProgress(ctx context.Context, clusterID string) (outdated.Progress, error) {
+	return outdated.ReadProgress(ctx, s.store.Archive, clusterID)
+}
+
+// CheckNotFailedOver returns an error if a standby site has replaced the cluster of system. It ignores a replica that cannot be
+// read, because the restored cluster repeats the check.
+func (s *OfflineStore) CheckNotFailedOver(ctx context.Context, system *metav1.System) error {
+	if s.replica.Driver == "" {
+		return nil
+	}
+	if m := readStoreMarkers(ctx, s.replica, "replica"); m.marker.FailedOverTo(m.owner, system) {
+		return fmt.Errorf("nothing was restored: the standby site has taken over as cluster %.64s, so send clients there. "+
+			"To restore this site anyway, remove the replica section", m.owner)
+	}
+	return nil
 }
 
 // applyStoreRoles returns c with the primary store in the section storage, for commands that have no metadata yet. It reads

@@ -221,10 +221,8 @@ func (o *Ownership) claimStore(ctx context.Context, s *Store) error {
 
 // checkClaim returns an error if another cluster may be using a store.
 func (o *Ownership) checkClaim(ctx context.Context, s *Store, seen owner.MarkSeen, system *metav1.System) error {
-	predecessor := system.GetRestored().GetClusterId()
-	if seen.Ownership.Cluster == system.GetClusterId() && seen.Ownership.Incarnation < system.GetIncarnation() {
-		predecessor = system.GetClusterId()
-	}
+	predecessor := seen.Ownership.Cluster
+	isEarlier := predecessor != system.GetClusterId() || seen.Ownership.Incarnation < system.GetIncarnation()
 	reject := func(reason string) error {
 		return meta.Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_STORE, "%s cannot be used: %s", s.Location, reason)
 	}
@@ -240,7 +238,7 @@ func (o *Ownership) checkClaim(ctx context.Context, s *Store, seen owner.MarkSee
 			return nil
 		}
 		return err
-	case predecessor == "" || seen.Ownership.Cluster != predecessor:
+	case !isEarlier || !meta.InLineage(system, predecessor):
 		return reject(fmt.Sprintf("%v. Use an empty bucket or directory, or delete %s if its cluster is permanently gone",
 			seen.Held, owner.MarkName))
 	}

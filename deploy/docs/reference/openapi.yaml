@@ -10042,6 +10042,9 @@ components:
           description: The number of secrets that were not already revoked.
         subject:
           type: string
+        warnings:
+          type: array
+          items: {type: string}
     pontoon.admin.v1.RightsLoss:
       type: object
       description: RightsLoss lists users of the htpasswd file who lose the same permissions.

@@ -118,6 +118,9 @@ func (g *Guard) recordPause(ctx context.Context, s *state) error {
 		return nil
 	}
 	age := time.Since(cmp.Or(since, time.Now()))
+	if slices.ContainsFunc(s.findings.all, func(f finding) bool { return f.lacksRevocation }) {
+		age = max(age, g.cfg.MaxAge) // The pause starts as expired (OUTDATED-4).
+	}
 	if err := g.proposeAsNode(ctx, meta.PauseOutdated(string(cause), int64(age))); err != nil {
 		return fmt.Errorf("record that %s: %w", cause, err)
 	}

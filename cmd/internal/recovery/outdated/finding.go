@@ -28,6 +28,8 @@ type finding struct {
 	owned, wasClean bool
 	// witnessed is the value for head.Witnessed.
 	witnessed string
+	// lacksRevocation is true if a head shows a later revocation than the cluster has.
+	lacksRevocation bool
 	// later lists the later incarnations of this cluster.
 	later []backup.Position
 }
@@ -130,6 +132,9 @@ func (f *finding) addHeads(own ownHistory) (witnessed []string) {
 	for _, name := range slices.Sorted(maps.Keys(f.heads)) {
 		h := f.heads[name]
 		activity := own.activityOf(h)
+		if h.Incarnation >= own.system.GetIncarnation() && h.Revoked > own.revoked {
+			f.lacksRevocation = true
+		}
 		if !own.isSameIncarnation(h.position()) {
 			f.addIncarnation(own, h.position())
 			if h.Incarnation < own.system.GetIncarnation() && activity == succession.Silent && h.Witnessed == "" {
@@ -189,6 +194,8 @@ func (f *finding) findSuccessor(own ownHistory) succession.Successor {
 	switch failover := f.replica.FailoverFrom(self.Cluster); {
 	case failover != nil:
 		return succession.Successor{Cause: succession.FailedOver, Since: failover.Time}
+	case f.replica.FailedOverTo(f.marker.Cluster, own.system):
+		return succession.Successor{Cause: succession.FailedOver, Since: f.replica.Failover.Time}
 	case f.isMarkerTaken(own):
 		return succession.Successor{Cause: succession.Replaced, Cluster: f.marker.Cluster, Incarnation: f.marker.Incarnation}
 	case f.replica.HasPredecessor(self.Cluster):

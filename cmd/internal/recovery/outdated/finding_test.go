@@ -143,3 +143,17 @@ func TestFailoverCauseIsThatOfTheReplica(t *testing.T) {
 		t.Errorf("got %q, expected %q", succession.FailedOver, replica.FailoverCause)
 	}
 }
+
+func TestAFailoverAlsoReplacesTheRestoresOfTheOldSite(t *testing.T) {
+	r := records{
+		marker:  owner.Ownership{Cluster: "new site"},
+		replica: replica.Marker{Failover: &replica.Failover{From: owner.Ownership{Cluster: "old site"}}},
+	}
+	for id, want := range map[string]succession.Cause{"restored": succession.FailedOver, "new site": ""} {
+		system := &metav1.System{ClusterId: id, Incarnation: 2, Restored: &metav1.Restored{ClusterId: "old site"}}
+		f := evaluate(Location{Role: succession.Replica}, r, ownHistory{system: system, log: textLog("c")}, finding{}, false)
+		if f.Successor.Cause != want {
+			t.Errorf("%s: got %q", id, f.Successor.Cause)
+		}
+	}
+}

@@ -176,5 +176,6 @@ func (g *Guard) Expired() error {
 	if !s.expired {
 		return nil
 	}
-	return fmt.Errorf("this cluster has been outdated for longer than standby.maxage, and serves no clients: %s", s.pauseCause())
+	return fmt.Errorf("this cluster serves no clients, because it lacks a revocation or has been outdated for standby.maxage: %s",
+		s.pauseCause())
 }

@@ -145,7 +145,7 @@ func (g *Guard) refresh(ctx context.Context) *state {
 			}
 			return nil
 		})
-		s.expired = !s.since.IsZero() && time.Since(s.since) > g.cfg.MaxAge
+		s.expired = !s.since.IsZero() && time.Since(s.since) >= g.cfg.MaxAge
 	})
 }
 

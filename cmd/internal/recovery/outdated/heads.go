@@ -1,6 +1,7 @@
 package outdated
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -32,6 +33,8 @@ type head struct {
 	Life        string `json:"life,omitempty"`
 	// Entry is the backup.EntryHash of the last entry, for readers without timelines.
 	Entry string `json:"entry,omitempty"`
+	// Revoked is the wall time of the last change that may have revoked access.
+	Revoked int64 `json:"revoked,omitempty"`
 	// Owned is true if the store's marker has ever named this incarnation.
 	Owned bool `json:"owned,omitempty"`
 	// Witnessed is the successor that took the store while the cluster was reading it.
@@ -82,6 +85,26 @@ func listHeads(ctx context.Context, archive blobs.Archive, clusterID string) (ne
 		older = append(older, o.Key)
 	}
 	return newest, older, nil
+}
+
+// Progress is the latest state that the heads of a cluster describe. It is zero if there are none.
+type Progress struct {
+	succession.History
+	Incarnation uint64
+	// Revoked is the wall time of the last change that may have revoked access.
+	Revoked int64
+}
+
+// ReadProgress reads the heads of a cluster in one location, for commands that run without a node.
+func ReadProgress(ctx context.Context, archive blobs.Archive, clusterID string) (p Progress, _ error) {
+	var r records
+	err := r.readHeads(ctx, archive, clusterID, finding{})
+	for _, h := range r.heads {
+		if cmp.Or(cmp.Compare(h.Incarnation, p.Incarnation), cmp.Compare(h.Changed.Index, p.Changed.Index)) > 0 {
+			p = Progress{h.History, h.Incarnation, h.Revoked}
+		}
+	}
+	return p, err
 }
 
 // readHeads reads the heads that the previous comparison has not read.

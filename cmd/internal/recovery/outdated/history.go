@@ -31,6 +31,8 @@ type ownHistory struct {
 	log    backup.Entries
 	// paused is meta.View.Paused.
 	paused bool
+	// revoked is the value for head.Revoked.
+	revoked int64
 }
 
 func (g *Guard) readHistory(ctx context.Context, read meta.Read) (own ownHistory, err error) {
@@ -46,6 +48,7 @@ func (g *Guard) readHistory(ctx context.Context, read meta.Read) (own ownHistory
 		}
 		own.Last = succession.Moment{Index: cmp.Or(clock.GetIndex(), v.Index()), Time: clock.GetWallTime()}
 		own.Changed = succession.Moment{Index: clock.GetChangedIndex(), Time: clock.GetChangedWallTime()}
+		own.revoked = clock.GetRevokedWallTime()
 		for _, t := range timelines {
 			start := succession.Moment{Index: t.GetAfter(), Time: t.GetWallTime()}
 			timeline := succession.Timeline{Moment: start, Previous: t.GetAfterWallTime(), Changed: t.GetChangedIndex()}

@@ -96,7 +96,7 @@ func (p *publisher) publishFinding(ctx context.Context, l Location, f finding, f
 	if owner.OwnershipOf(own.system) != s.self || (!f.owned && !usable) {
 		return nil
 	}
-	next := head{History: own.History, Incarnation: s.self.Incarnation, Life: s.self.Life, Owned: f.owned}
+	next := head{History: own.History, Incarnation: s.self.Incarnation, Life: s.self.Life, Owned: f.owned, Revoked: own.revoked}
 	next.Witnessed, next.Written = f.witnessed, time.Now()
 	if !p.isDue(next, f, own.silence(), flush) {
 		p.prune(ctx, l, f, "")
@@ -115,6 +115,8 @@ func (p *publisher) isDue(next head, f finding, silence time.Duration, flush boo
 	case next.Incarnation != p.last.Incarnation, next.Owned != p.last.Owned, next.Witnessed != p.last.Witnessed:
 		return true
 	case !slices.Equal(next.Timelines, p.last.Timelines), !listed && f.began.After(p.stored):
+		return true
+	case next.Revoked != p.last.Revoked && (flush || age >= changeInterval):
 		return true
 	case next.Last != p.last.Last && age >= min(idleInterval, silence/3):
 		return true

@@ -135,7 +135,8 @@ func (g *Guard) problem(ctx context.Context) error {
 	switch {
 	case s.cause != "":
 		err := fmt.Errorf("the cluster is outdated and paused, because %s. It rejects pushes, and deletes, sends and backs up nothing. "+
-			"From %s (standby.maxage) it serves no clients", s.cause, s.since.Add(g.cfg.MaxAge).UTC().Format(time.RFC3339))
+			"From %s it serves no clients (after standby.maxage, or at once if it lacks a revocation)",
+			s.cause, s.since.Add(g.cfg.MaxAge).UTC().Format(time.RFC3339))
 		return health.Advise(health.Identify(err, jobs.Outdated, jobs.Cluster), s.cause.Advice(s.cluster.ID))
 	case s.findings.Problem != "":
 		id := jobs.OtherCopy

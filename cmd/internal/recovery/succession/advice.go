@@ -46,7 +46,8 @@ func (c Cause) Advice(clusterID string) string {
 	const (
 		putBack = "if the newer data directories still exist, stop all nodes and put them back. "
 		stop    = "Otherwise stop all nodes, move their data directories aside, "
-		resume  = "To discard the newer state instead, see `pontoon cluster resume --dry-run`"
+		resume  = "Repeat in the newer state any revocation that was made during the pause. " +
+			"To discard the newer state instead, see `pontoon cluster resume --dry-run`"
 	)
 	restore := "run `pontoon backup restore latest --cluster " + clusterID + "` on one node, and follow its output. "
 	switch c {

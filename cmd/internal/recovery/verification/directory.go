@@ -73,9 +73,33 @@ func WatchDirectory(ctx context.Context, ledger meta.Ledger, directory blobs.Arc
 	return nil
 }
 
+// WatchLocation is WatchDirectory for a bucket or a layer store, where a missing backup means that the nodes' settings differ. It
+// stops listing once it has found the latest backup, and leaves errors to the jobs that write there.
+func WatchLocation(ctx context.Context, ledger meta.Ledger, archive blobs.Archive, isBucket bool) error {
+	cfg := Config{Ledger: ledger}
+	health.Schedule(ctx, time.Time{}, time.Time{})
+	for found := ""; pace.Wait(ctx, directoryInterval); {
+		f, err := cfg.readFacts(ctx)
+		mayBeHidden := !isBucket && time.Since(time.Unix(0, f.latest.GetCompleted().GetWallTime())) < cacheTime
+		if err != nil || f.latest == nil || f.latest.GetName() == found {
+			continue
+		}
+		err = findBackup(ctx, archive, f.latest.GetName())
+		if err == nil {
+			found = f.latest.GetName()
+		} else if mayBeHidden || f.paused || !errors.Is(err, errNotShared) {
+			err = nil
+		}
+		health.Done(ctx, err, time.Time{})
+	}
+	return nil
+}
+
+var errNotShared = errors.New("the backup location of this node lacks the latest backup")
+
 func findBackup(ctx context.Context, directory blobs.Archive, name string) error {
 	for _, err := range directory.List(ctx, name, "") {
 		return err
 	}
-	return health.Identify(errors.New("backup.directory lacks the latest backup"), jobs.NotShared, jobs.Backups)
+	return health.Identify(errNotShared, jobs.NotShared, jobs.Backups)
 }

@@ -55,6 +55,9 @@ func ApplyJobs(s *adminv1.GetStatusResponse, inDirectory bool) (tolerance int) {
 			detail := "pushes would stop, because " + m.GetName() + " reaches fewer than three stores"
 			losses[bucket] = worse(losses[bucket], &adminv1.Loss{Detail: detail, Advice: otherJobAdvice})
 		}
+		if !inDirectory && jobs.Reports(s.GetJobs(), m.GetName(), jobs.NotShared) {
+			losses[0] = worse(losses[0], &adminv1.Loss{Detail: "the nodes use different backup locations", Advice: otherJobAdvice})
+		}
 		if !jobs.Reports(s.GetJobs(), m.GetName(), jobs.Outdated, jobs.OtherCopy) {
 			continue
 		}

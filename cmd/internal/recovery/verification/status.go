@@ -78,7 +78,7 @@ func (j *Job) report(ctx context.Context) (*adminv1.VerifyProtectionResponse, er
 		disks = asLoss(lossOfDisks, disks, "restore the backup")
 	}
 	sharing := j.placementOf(j.cfg.Replica).WithOtherStore
-	shared := sharing.loss("the replica is in the bucket or file system of the primary store or an imported store")
+	shared := sharing.loss("the replica is in the bucket or file system of the primary store or an imported store, or its marker is")
 	if sharing == Shared {
 		site = shared
 	}

@@ -204,3 +204,15 @@ func TestWithoutAQuorumTheSurvivorNeedsNoRepair(t *testing.T) {
 		t.Errorf("got %q", advice)
 	}
 }
+
+func TestDifferentBackupBucketsAreNoProtection(t *testing.T) {
+	s := &adminv1.GetStatusResponse{
+		Protection: &adminv1.Protection{Losses: []*adminv1.Loss{{Kind: lossOfDisks, Survivable: true}}},
+		Members:    []*adminv1.Member{{Name: "a"}},
+		Jobs:       []*adminv1.JobHealth{{Node: "a", Problems: []*adminv1.JobProblem{{Id: jobs.NotShared}}}},
+	}
+	ApplyJobs(s, false)
+	if got := survivable(s.GetProtection()); got != "" {
+		t.Errorf("%q is survivable", got)
+	}
+}

@@ -3,8 +3,6 @@ package producttest
 import (
 	"context"
 	"errors"
-	"os"
-	"path/filepath"
 	"strconv"
 	"time"
 
@@ -38,11 +36,7 @@ func backupExecutors(executors executorTable) {
 		}
 		snapshot = ""
 		time.Sleep(archiveTime)
-		c.restores++
-		if c.restores > 2 { // a snapshot records only one predecessor, which need not own the store. Probes still find missing layers.
-			return nil, c.site.Restore(ctx, name, "--accept-missing")
-		}
-		return nil, c.site.Restore(ctx, name)
+		return nil, c.site.Restore(ctx, name, "--accept-readers") // The model applies the newest permissions too.
 	}
 	executors["use-stores"] = func(context.Context, *call) ([]string, error) { return nil, nil } // see siteConfig
 	executors["resume"] = resume
@@ -72,20 +66,7 @@ func resume(ctx context.Context, c *call) ([]string, error) {
 	}
 	_, err = receive(collection.AdoptStore(ctx, &adminv1.AdoptStoreRequest{From: status.GetMark().GetCluster()}))
 	if err == nil && c.layout == model.WithReplica {
-		err = c.asOperator().claimReplica(ctx)
+		err = c.asOperator().command(ctx, "storage claim-replica --yes")
 	}
 	return values, err
-}
-
-// claimReplica takes over the replica. After two restores in a row, its owner is not the cluster's predecessor, and the manual says
-// to delete its marker.
-func (c *call) claimReplica(ctx context.Context) error {
-	restores := c.restores - c.claimed
-	c.claimed = c.restores
-	if restores > 1 {
-		if err := os.RemoveAll(filepath.Join(c.regionDir(model.ReplicaStore), "_objects", "pontoon-replica.json")); err != nil {
-			return err
-		}
-	}
-	return c.command(ctx, "storage claim-replica --yes")
 }

@@ -153,7 +153,6 @@ func (d *drill) inflict(ctx context.Context, op model.Op) error {
 			return err
 		}
 	}
-	d.restores++
 	if err := d.site.Restore(ctx, ""); err != nil {
 		return err
 	}

@@ -48,8 +48,6 @@ type driver struct {
 	model     *model.World
 	executors executorTable
 	started   time.Time
-	restores  int               // from a backup
-	claimed   int               // the number of restores before the other stores were last claimed
 	scanning  bool              // the main site has a scanner
 	layout    string            // of the main site's stores
 	used      [model.Sites]bool // the sites to probe

@@ -2,8 +2,6 @@ package producttest
 
 import (
 	"context"
-	"errors"
-	"os"
 	"time"
 
 	"github.com/pontoon-registry/pontoon/cmd/internal/testsupport/producttest/model"
@@ -21,13 +19,9 @@ var regionSettings = map[string]string{
 
 func regionExecutors(executors executorTable) {
 	executors["add-regions"] = func(ctx context.Context, c *call) ([]string, error) {
-		if err := c.discardOldStores(ctx); err != nil {
-			return nil, err
-		}
 		if _, err := c.regions().AddRegions(ctx, &adminv1.AddRegionsRequest{Regions: model.Regions}); err != nil {
 			return nil, err
 		}
-		c.claimed = c.restores
 		return c.filledRegions(ctx)
 	}
 	executors["remove-region"] = func(ctx context.Context, c *call) ([]string, error) {
@@ -48,17 +42,6 @@ func (c *call) regionDir(region string) string {
 		return c.site.StoreDir
 	}
 	return c.site.StoreDir + "-" + region
-}
-
-// discardOldStores deletes the stores that are not added, after restores in a row. A cluster takes over only those of its predecessor.
-func (c *call) discardOldStores(ctx context.Context) error {
-	res, err := c.asOperator().regions().ListRegions(ctx, &adminv1.ListRegionsRequest{})
-	for _, s := range res.GetStores() {
-		if c.restores-c.claimed > 1 && s.GetState() == "not added" && s.GetRegion() != model.HomeRegion {
-			err = errors.Join(err, os.RemoveAll(c.regionDir(s.GetRegion())))
-		}
-	}
-	return err
 }
 
 // destroyStore empties a store only after it has seen that the user can declare it lost.

@@ -2359,7 +2359,8 @@ type RevokeSecretResponse struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Subject string                 `protobuf:"bytes,1,opt,name=subject,proto3" json:"subject,omitempty"`
 	// The number of secrets that were not already revoked.
-	Revoked       int32 `protobuf:"varint,2,opt,name=revoked,proto3" json:"revoked,omitempty"`
+	Revoked       int32    `protobuf:"varint,2,opt,name=revoked,proto3" json:"revoked,omitempty"`
+	Warnings      []string `protobuf:"bytes,3,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2406,6 +2407,13 @@ func (x *RevokeSecretResponse) GetRevoked() int32 {
 		return x.Revoked
 	}
 	return 0
+}
+
+func (x *RevokeSecretResponse) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
 }
 
 type ListUsersRequest struct {
@@ -3057,10 +3065,11 @@ const file_pontoon_admin_v1_access_proto_rawDesc = "" +
 	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\"?\n" +
 	"\x13RevokeSecretRequest\x12\x18\n" +
 	"\asubject\x18\x01 \x01(\tR\asubject\x12\x0e\n" +
-	"\x02id\x18\x02 \x01(\tR\x02id\"J\n" +
+	"\x02id\x18\x02 \x01(\tR\x02id\"f\n" +
 	"\x14RevokeSecretResponse\x12\x18\n" +
 	"\asubject\x18\x01 \x01(\tR\asubject\x12\x18\n" +
-	"\arevoked\x18\x02 \x01(\x05R\arevoked\"\x99\x01\n" +
+	"\arevoked\x18\x02 \x01(\x05R\arevoked\x12\x1a\n" +
+	"\bwarnings\x18\x03 \x03(\tR\bwarnings\"\x99\x01\n" +
 	"\x10ListUsersRequest\x12\x1b\n" +
 	"\tpage_size\x18\x01 \x01(\x05R\bpageSize\x12\x1d\n" +
 	"\n" +

@@ -1186,7 +1186,9 @@ type Restored struct {
 	// True until the cluster is resumed. A restore by the first release did not pause the cluster.
 	Paused bool `protobuf:"varint,7,opt,name=paused,proto3" json:"paused,omitempty"`
 	// True if a failover resumed the cluster, so that no operator has compared its mirrors. Since version 11.
-	Failover      bool `protobuf:"varint,480,opt,name=failover,proto3" json:"failover,omitempty"`
+	Failover bool `protobuf:"varint,480,opt,name=failover,proto3" json:"failover,omitempty"`
+	// The sources of earlier restores, newest first. Since version 12.
+	Earlier       []*Restored `protobuf:"bytes,481,rep,name=earlier,proto3" json:"earlier,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1275,6 +1277,13 @@ func (x *Restored) GetFailover() bool {
 		return x.Failover
 	}
 	return false
+}
+
+func (x *Restored) GetEarlier() []*Restored {
+	if x != nil {
+		return x.Earlier
+	}
+	return nil
 }
 
 // Settings is the part of the configuration that Apply needs. The leader's settings take effect with its OpenTerm.
@@ -1630,6 +1639,8 @@ type Clock struct {
 	// The last client change.
 	ChangedIndex    uint64 `protobuf:"varint,5,opt,name=changed_index,json=changedIndex,proto3" json:"changed_index,omitempty"`
 	ChangedWallTime int64  `protobuf:"varint,6,opt,name=changed_wall_time,json=changedWallTime,proto3" json:"changed_wall_time,omitempty"`
+	// The last change that may have revoked access. It only increases, and is 0 after a restore.
+	RevokedWallTime int64 `protobuf:"varint,7,opt,name=revoked_wall_time,json=revokedWallTime,proto3" json:"revoked_wall_time,omitempty"`
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -1702,6 +1713,13 @@ func (x *Clock) GetChangedIndex() uint64 {
 func (x *Clock) GetChangedWallTime() int64 {
 	if x != nil {
 		return x.ChangedWallTime
+	}
+	return 0
+}
+
+func (x *Clock) GetRevokedWallTime() int64 {
+	if x != nil {
+		return x.RevokedWallTime
 	}
 	return 0
 }
@@ -5548,7 +5566,7 @@ const file_pontoon_meta_v1_state_proto_rawDesc = "" +
 	"\x0fhistory_expired\x18\x12 \x01(\v2\x16.pontoon.meta.v1.StampR\x0ehistoryExpired\"9\n" +
 	"\tRecovered\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12\x16\n" +
-	"\x06paused\x18\x02 \x01(\bR\x06paused\"\xf7\x01\n" +
+	"\x06paused\x18\x02 \x01(\bR\x06paused\"\xad\x02\n" +
 	"\bRestored\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x14\n" +
@@ -5558,7 +5576,8 @@ const file_pontoon_meta_v1_state_proto_rawDesc = "" +
 	"\twall_time\x18\x05 \x01(\x03R\bwallTime\x12,\n" +
 	"\x12restored_wall_time\x18\x06 \x01(\x03R\x10restoredWallTime\x12\x16\n" +
 	"\x06paused\x18\a \x01(\bR\x06paused\x12\x1b\n" +
-	"\bfailover\x18\xe0\x03 \x01(\bR\bfailover\"\xa0\x04\n" +
+	"\bfailover\x18\xe0\x03 \x01(\bR\bfailover\x124\n" +
+	"\aearlier\x18\xe1\x03 \x03(\v2\x19.pontoon.meta.v1.RestoredR\aearlier\"\xa0\x04\n" +
 	"\bSettings\x12\x14\n" +
 	"\x05grace\x18\x01 \x01(\x03R\x05grace\x12'\n" +
 	"\x0fupload_lifetime\x18\x02 \x01(\x03R\x0euploadLifetime\x12#\n" +
@@ -5587,14 +5606,15 @@ const file_pontoon_meta_v1_state_proto_rawDesc = "" +
 	"\x06Window\x12\"\n" +
 	"\frepositories\x18\x01 \x01(\tR\frepositories\x12\x12\n" +
 	"\x04tags\x18\x02 \x01(\tR\x04tags\x12\x12\n" +
-	"\x04keep\x18\x03 \x01(\x03R\x04keep\"\xc2\x01\n" +
+	"\x04keep\x18\x03 \x01(\x03R\x04keep\"\xee\x01\n" +
 	"\x05Clock\x12!\n" +
 	"\fcluster_time\x18\x01 \x01(\x03R\vclusterTime\x12\x1b\n" +
 	"\twall_time\x18\x02 \x01(\x03R\bwallTime\x12\x14\n" +
 	"\x05index\x18\x03 \x01(\x04R\x05index\x12\x12\n" +
 	"\x04term\x18\x04 \x01(\x04R\x04term\x12#\n" +
 	"\rchanged_index\x18\x05 \x01(\x04R\fchangedIndex\x12*\n" +
-	"\x11changed_wall_time\x18\x06 \x01(\x03R\x0fchangedWallTime\"D\n" +
+	"\x11changed_wall_time\x18\x06 \x01(\x03R\x0fchangedWallTime\x12*\n" +
+	"\x11revoked_wall_time\x18\a \x01(\x03R\x0frevokedWallTime\"D\n" +
 	"\tTimelines\x127\n" +
 	"\ttimelines\x18\x01 \x03(\v2\x19.pontoon.meta.v1.TimelineR\ttimelines\"\x8a\x01\n" +
 	"\bTimeline\x12\x14\n" +
@@ -6182,65 +6202,66 @@ var file_pontoon_meta_v1_state_proto_depIdxs = []int32{
 	12, // 1: pontoon.meta.v1.System.restored:type_name -> pontoon.meta.v1.Restored
 	11, // 2: pontoon.meta.v1.System.recovered:type_name -> pontoon.meta.v1.Recovered
 	9,  // 3: pontoon.meta.v1.System.history_expired:type_name -> pontoon.meta.v1.Stamp
-	15, // 4: pontoon.meta.v1.Settings.trash:type_name -> pontoon.meta.v1.Trash
-	14, // 5: pontoon.meta.v1.Settings.security:type_name -> pontoon.meta.v1.NamedSetting
-	16, // 6: pontoon.meta.v1.Trash.windows:type_name -> pontoon.meta.v1.Window
-	19, // 7: pontoon.meta.v1.Timelines.timelines:type_name -> pontoon.meta.v1.Timeline
-	9,  // 8: pontoon.meta.v1.Repository.created:type_name -> pontoon.meta.v1.Stamp
-	0,  // 9: pontoon.meta.v1.Repository.kind:type_name -> pontoon.meta.v1.RepositoryKind
-	9,  // 10: pontoon.meta.v1.Usage.created:type_name -> pontoon.meta.v1.Stamp
-	9,  // 11: pontoon.meta.v1.Manifest.pushed:type_name -> pontoon.meta.v1.Stamp
-	22, // 12: pontoon.meta.v1.Manifest.annotations:type_name -> pontoon.meta.v1.Annotation
-	25, // 13: pontoon.meta.v1.Manifest.copy:type_name -> pontoon.meta.v1.ManifestCopy
-	1,  // 14: pontoon.meta.v1.Manifest.nature:type_name -> pontoon.meta.v1.ManifestNature
-	9,  // 15: pontoon.meta.v1.Tag.pushed:type_name -> pontoon.meta.v1.Stamp
-	9,  // 16: pontoon.meta.v1.Tag.since:type_name -> pontoon.meta.v1.Stamp
-	28, // 17: pontoon.meta.v1.Tag.provenance:type_name -> pontoon.meta.v1.Provenance
-	27, // 18: pontoon.meta.v1.Tag.push_time:type_name -> pontoon.meta.v1.PushTime
-	2,  // 19: pontoon.meta.v1.PushTime.basis:type_name -> pontoon.meta.v1.PushBasis
-	32, // 20: pontoon.meta.v1.Object.uploading:type_name -> pontoon.meta.v1.Uploading
-	33, // 21: pontoon.meta.v1.Object.live:type_name -> pontoon.meta.v1.Live
-	34, // 22: pontoon.meta.v1.Object.condemned:type_name -> pontoon.meta.v1.Condemned
-	22, // 23: pontoon.meta.v1.Referrer.annotations:type_name -> pontoon.meta.v1.Annotation
-	9,  // 24: pontoon.meta.v1.Upload.opened:type_name -> pontoon.meta.v1.Stamp
-	36, // 25: pontoon.meta.v1.Upload.parts:type_name -> pontoon.meta.v1.Part
-	37, // 26: pontoon.meta.v1.Upload.pieces:type_name -> pontoon.meta.v1.Piece
-	3,  // 27: pontoon.meta.v1.Upload.outcome:type_name -> pontoon.meta.v1.UploadOutcome
-	38, // 28: pontoon.meta.v1.Upload.second:type_name -> pontoon.meta.v1.Upload
-	36, // 29: pontoon.meta.v1.PartPage.parts:type_name -> pontoon.meta.v1.Part
-	9,  // 30: pontoon.meta.v1.Lock.acquired:type_name -> pontoon.meta.v1.Stamp
-	42, // 31: pontoon.meta.v1.FencingTokens.series:type_name -> pontoon.meta.v1.TokenSeries
-	4,  // 32: pontoon.meta.v1.Event.action:type_name -> pontoon.meta.v1.Action
-	28, // 33: pontoon.meta.v1.Event.provenance:type_name -> pontoon.meta.v1.Provenance
-	44, // 34: pontoon.meta.v1.Event.findings:type_name -> pontoon.meta.v1.NewFindings
-	63, // 35: pontoon.meta.v1.Event.anomaly:type_name -> pontoon.meta.v1.AnomalyAlert
-	45, // 36: pontoon.meta.v1.NewFindings.worst:type_name -> pontoon.meta.v1.NewFinding
-	9,  // 37: pontoon.meta.v1.AuditRetention.set:type_name -> pontoon.meta.v1.Stamp
-	64, // 38: pontoon.meta.v1.Defect.kind:type_name -> pontoon.meta.v1.Kind
-	57, // 39: pontoon.meta.v1.Collection.requested:type_name -> pontoon.meta.v1.CycleRequest
-	58, // 40: pontoon.meta.v1.Collection.running:type_name -> pontoon.meta.v1.Cycle
-	56, // 41: pontoon.meta.v1.Collection.linking:type_name -> pontoon.meta.v1.Linking
-	9,  // 42: pontoon.meta.v1.Collection.leftovers_released:type_name -> pontoon.meta.v1.Stamp
-	9,  // 43: pontoon.meta.v1.Linking.ended:type_name -> pontoon.meta.v1.Stamp
-	9,  // 44: pontoon.meta.v1.CycleRequest.first:type_name -> pontoon.meta.v1.Stamp
-	9,  // 45: pontoon.meta.v1.CycleRequest.last:type_name -> pontoon.meta.v1.Stamp
-	9,  // 46: pontoon.meta.v1.Cycle.begun:type_name -> pontoon.meta.v1.Stamp
-	5,  // 47: pontoon.meta.v1.Cycle.trigger:type_name -> pontoon.meta.v1.CycleTrigger
-	6,  // 48: pontoon.meta.v1.Cycle.phase:type_name -> pontoon.meta.v1.CyclePhase
-	59, // 49: pontoon.meta.v1.Cycle.count:type_name -> pontoon.meta.v1.CycleCount
-	60, // 50: pontoon.meta.v1.Cycle.kept:type_name -> pontoon.meta.v1.CycleKept
-	7,  // 51: pontoon.meta.v1.Cycle.outcome:type_name -> pontoon.meta.v1.CycleOutcome
-	9,  // 52: pontoon.meta.v1.Cycle.ended:type_name -> pontoon.meta.v1.Stamp
-	57, // 53: pontoon.meta.v1.Cycle.request:type_name -> pontoon.meta.v1.CycleRequest
-	8,  // 54: pontoon.meta.v1.Backup.state:type_name -> pontoon.meta.v1.BackupState
-	9,  // 55: pontoon.meta.v1.Backup.opened:type_name -> pontoon.meta.v1.Stamp
-	9,  // 56: pontoon.meta.v1.Backup.completed:type_name -> pontoon.meta.v1.Stamp
-	9,  // 57: pontoon.meta.v1.Backup.retired:type_name -> pontoon.meta.v1.Stamp
-	58, // [58:58] is the sub-list for method output_type
-	58, // [58:58] is the sub-list for method input_type
-	58, // [58:58] is the sub-list for extension type_name
-	58, // [58:58] is the sub-list for extension extendee
-	0,  // [0:58] is the sub-list for field type_name
+	12, // 4: pontoon.meta.v1.Restored.earlier:type_name -> pontoon.meta.v1.Restored
+	15, // 5: pontoon.meta.v1.Settings.trash:type_name -> pontoon.meta.v1.Trash
+	14, // 6: pontoon.meta.v1.Settings.security:type_name -> pontoon.meta.v1.NamedSetting
+	16, // 7: pontoon.meta.v1.Trash.windows:type_name -> pontoon.meta.v1.Window
+	19, // 8: pontoon.meta.v1.Timelines.timelines:type_name -> pontoon.meta.v1.Timeline
+	9,  // 9: pontoon.meta.v1.Repository.created:type_name -> pontoon.meta.v1.Stamp
+	0,  // 10: pontoon.meta.v1.Repository.kind:type_name -> pontoon.meta.v1.RepositoryKind
+	9,  // 11: pontoon.meta.v1.Usage.created:type_name -> pontoon.meta.v1.Stamp
+	9,  // 12: pontoon.meta.v1.Manifest.pushed:type_name -> pontoon.meta.v1.Stamp
+	22, // 13: pontoon.meta.v1.Manifest.annotations:type_name -> pontoon.meta.v1.Annotation
+	25, // 14: pontoon.meta.v1.Manifest.copy:type_name -> pontoon.meta.v1.ManifestCopy
+	1,  // 15: pontoon.meta.v1.Manifest.nature:type_name -> pontoon.meta.v1.ManifestNature
+	9,  // 16: pontoon.meta.v1.Tag.pushed:type_name -> pontoon.meta.v1.Stamp
+	9,  // 17: pontoon.meta.v1.Tag.since:type_name -> pontoon.meta.v1.Stamp
+	28, // 18: pontoon.meta.v1.Tag.provenance:type_name -> pontoon.meta.v1.Provenance
+	27, // 19: pontoon.meta.v1.Tag.push_time:type_name -> pontoon.meta.v1.PushTime
+	2,  // 20: pontoon.meta.v1.PushTime.basis:type_name -> pontoon.meta.v1.PushBasis
+	32, // 21: pontoon.meta.v1.Object.uploading:type_name -> pontoon.meta.v1.Uploading
+	33, // 22: pontoon.meta.v1.Object.live:type_name -> pontoon.meta.v1.Live
+	34, // 23: pontoon.meta.v1.Object.condemned:type_name -> pontoon.meta.v1.Condemned
+	22, // 24: pontoon.meta.v1.Referrer.annotations:type_name -> pontoon.meta.v1.Annotation
+	9,  // 25: pontoon.meta.v1.Upload.opened:type_name -> pontoon.meta.v1.Stamp
+	36, // 26: pontoon.meta.v1.Upload.parts:type_name -> pontoon.meta.v1.Part
+	37, // 27: pontoon.meta.v1.Upload.pieces:type_name -> pontoon.meta.v1.Piece
+	3,  // 28: pontoon.meta.v1.Upload.outcome:type_name -> pontoon.meta.v1.UploadOutcome
+	38, // 29: pontoon.meta.v1.Upload.second:type_name -> pontoon.meta.v1.Upload
+	36, // 30: pontoon.meta.v1.PartPage.parts:type_name -> pontoon.meta.v1.Part
+	9,  // 31: pontoon.meta.v1.Lock.acquired:type_name -> pontoon.meta.v1.Stamp
+	42, // 32: pontoon.meta.v1.FencingTokens.series:type_name -> pontoon.meta.v1.TokenSeries
+	4,  // 33: pontoon.meta.v1.Event.action:type_name -> pontoon.meta.v1.Action
+	28, // 34: pontoon.meta.v1.Event.provenance:type_name -> pontoon.meta.v1.Provenance
+	44, // 35: pontoon.meta.v1.Event.findings:type_name -> pontoon.meta.v1.NewFindings
+	63, // 36: pontoon.meta.v1.Event.anomaly:type_name -> pontoon.meta.v1.AnomalyAlert
+	45, // 37: pontoon.meta.v1.NewFindings.worst:type_name -> pontoon.meta.v1.NewFinding
+	9,  // 38: pontoon.meta.v1.AuditRetention.set:type_name -> pontoon.meta.v1.Stamp
+	64, // 39: pontoon.meta.v1.Defect.kind:type_name -> pontoon.meta.v1.Kind
+	57, // 40: pontoon.meta.v1.Collection.requested:type_name -> pontoon.meta.v1.CycleRequest
+	58, // 41: pontoon.meta.v1.Collection.running:type_name -> pontoon.meta.v1.Cycle
+	56, // 42: pontoon.meta.v1.Collection.linking:type_name -> pontoon.meta.v1.Linking
+	9,  // 43: pontoon.meta.v1.Collection.leftovers_released:type_name -> pontoon.meta.v1.Stamp
+	9,  // 44: pontoon.meta.v1.Linking.ended:type_name -> pontoon.meta.v1.Stamp
+	9,  // 45: pontoon.meta.v1.CycleRequest.first:type_name -> pontoon.meta.v1.Stamp
+	9,  // 46: pontoon.meta.v1.CycleRequest.last:type_name -> pontoon.meta.v1.Stamp
+	9,  // 47: pontoon.meta.v1.Cycle.begun:type_name -> pontoon.meta.v1.Stamp
+	5,  // 48: pontoon.meta.v1.Cycle.trigger:type_name -> pontoon.meta.v1.CycleTrigger
+	6,  // 49: pontoon.meta.v1.Cycle.phase:type_name -> pontoon.meta.v1.CyclePhase
+	59, // 50: pontoon.meta.v1.Cycle.count:type_name -> pontoon.meta.v1.CycleCount
+	60, // 51: pontoon.meta.v1.Cycle.kept:type_name -> pontoon.meta.v1.CycleKept
+	7,  // 52: pontoon.meta.v1.Cycle.outcome:type_name -> pontoon.meta.v1.CycleOutcome
+	9,  // 53: pontoon.meta.v1.Cycle.ended:type_name -> pontoon.meta.v1.Stamp
+	57, // 54: pontoon.meta.v1.Cycle.request:type_name -> pontoon.meta.v1.CycleRequest
+	8,  // 55: pontoon.meta.v1.Backup.state:type_name -> pontoon.meta.v1.BackupState
+	9,  // 56: pontoon.meta.v1.Backup.opened:type_name -> pontoon.meta.v1.Stamp
+	9,  // 57: pontoon.meta.v1.Backup.completed:type_name -> pontoon.meta.v1.Stamp
+	9,  // 58: pontoon.meta.v1.Backup.retired:type_name -> pontoon.meta.v1.Stamp
+	59, // [59:59] is the sub-list for method output_type
+	59, // [59:59] is the sub-list for method input_type
+	59, // [59:59] is the sub-list for extension type_name
+	59, // [59:59] is the sub-list for extension extendee
+	0,  // [0:59] is the sub-list for field type_name
 }
 
 func init() { file_pontoon_meta_v1_state_proto_init() }

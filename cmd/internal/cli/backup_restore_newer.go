@@ -1,0 +1,101 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/pontoon-registry/pontoon/cluster/backup"
+	"github.com/pontoon-registry/pontoon/cmd/config"
+	"github.com/pontoon-registry/pontoon/cmd/internal/recovery/outdated"
+	"github.com/pontoon-registry/pontoon/cmd/internal/storage"
+	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/kv"
+)
+
+const (
+	// maxLogDelay is the time by which the archived log of a healthy cluster may be behind at a crash.
+	maxLogDelay = 10 * time.Second
+	// versionOfRevocationTime is the first command version that sets backup.Loaded.Revoked.
+	versionOfRevocationTime = 12
+)
+
+// checkLaterChanges warns if the latest backup lacks changes that the heads show. It stops a start script, because members that are
+// only switched off may have them, unless they are the expected loss: the last seconds, or those of a single node without a log.
+func (a *app) checkLaterChanges(c *config.Config, heads outdated.Progress, l *backup.Loaded, unattended bool) error {
+	changed := backup.Position{Incarnation: heads.Incarnation, Index: heads.Changed.Index}
+	delay := time.Duration(heads.Changed.Time - l.WallTime)
+	if delay <= 0 || changed.Compare(backup.Position{Incarnation: l.System.GetIncarnation(), Index: l.Index}) <= 0 {
+		return nil
+	}
+	problem := fmt.Sprintf("the backup ends at %s (index %d), but the cluster accepted changes until %s. "+
+		"Look for intact data directories, or for another backup location", formatWallTime(l.WallTime), l.Index, heads.Changed)
+	expected := c.Cluster.Alone()
+	if c.Backup.Log {
+		sameLeader := len(heads.Timelines) == 0 || heads.Timelines[len(heads.Timelines)-1].Index < l.Index
+		expected = sameLeader && delay < maxLogDelay
+	}
+	if unattended && !expected {
+		err := fmt.Errorf("nothing was restored: %s. To lose those changes, repeat the command without --if-empty", problem)
+		return &exitError{exitConflict, err}
+	}
+	_, err := fmt.Fprintf(a.err, "warning: %s\n", problem)
+	return err
+}
+
+// checkLaterRevocations returns an error if the cluster, or a cluster that has replaced it, may have revoked access after newest.
+func (a *app) checkLaterRevocations(ctx context.Context, source *snapshotSource, heads outdated.Progress, newest *backup.Loaded) error {
+	if heads.Incarnation >= newest.System.GetIncarnation() && heads.Revoked > newest.Revoked {
+		return fmt.Errorf("the backup lacks a change of access at %s", formatWallTime(heads.Revoked))
+	}
+	id := newest.System.GetClusterId()
+	all, holder, err := source.listClusters(ctx)
+	for _, other := range all {
+		ranLater := other.ClusterID == holder || other.Last > newest.WallTime || other.Err != nil
+		if other.ClusterID == id || other.Incarnation <= newest.System.GetIncarnation() || !ranLater {
+			continue
+		}
+		later, err := a.loadLatest(ctx, source, other.ClusterID)
+		if err != nil {
+			return fmt.Errorf("read the later backups of cluster %s: %w", other.ClusterID, err)
+		}
+		if meta.InLineage(later.System, id) && (later.Revoked != 0 || later.System.GetVersion() < versionOfRevocationTime) {
+			return fmt.Errorf("cluster %s was restored from this cluster, and may have revoked access since", other.ClusterID)
+		}
+	}
+	return err
+}
+
+func (a *app) loadLatest(ctx context.Context, source *snapshotSource, clusterID string) (*backup.Loaded, error) {
+	snap, err := backup.OpenBucket(ctx, source.archive, backup.Selector{ClusterID: clusterID, Lineage: true})
+	if err != nil {
+		return nil, err
+	}
+	state, err := a.unpackTemporary(ctx, &openedSnapshot{Snapshot: snap})
+	if err != nil {
+		return nil, errors.Join(err, snap.Close())
+	}
+	return state.Loaded, errors.Join(state.Close(), snap.Close())
+}
+
+// loadForRestore loads the selected state, and compares it with the stores' records of newer states.
+func (a *app) loadForRestore(
+	ctx context.Context, c *config.Config, opts snapshotRestoreOptions, from *openedSnapshot, store *storage.OfflineStore, into *kv.Store,
+) (r *restoredSnapshot, err error) {
+	r = &restoredSnapshot{from: from.Manifest()}
+	if r.heads, err = store.ReadProgress(ctx, r.from.ClusterID); err != nil { // first, because the cluster may still run
+		_, _ = fmt.Fprintf(a.err, "warning: cannot check whether the backup has the last changes: %v\n", err)
+	}
+	if r.Loaded, err = from.load(ctx, into, a.startProgress()); err != nil {
+		return nil, opts.suggestReplicaCopy(from.source.cfg, r.from.ClusterID, err)
+	}
+	if err := store.CheckNotFailedOver(ctx, r.System); err != nil {
+		return nil, &exitError{exitConflict, err}
+	}
+	err = checkNotADrill(ctx, opts, from, r.System)
+	if err == nil && from.source.archive != nil && from.target == (backup.Target{}) {
+		err = a.checkLaterChanges(c, r.heads, r.Loaded, opts.unattended)
+	}
+	return r, err
+}
