@@ -33,6 +33,8 @@ type credentialImport struct {
 	userService
 	req *adminv1.ImportCredentialsRequest
 	out *adminv1.ImportCredentialsResponse
+	// newGroups is set by plan. It has the accounts whose groups have changed in the source.
+	newGroups []*metav1.NoteAccount
 }
 
 func (s credentialService) ImportCredentials(
@@ -43,7 +45,7 @@ func (s credentialService) ImportCredentials(
 	if err := cmp.Or(checkImportOptions(req), checkCredentialNames(req.GetCredentials())); err != nil {
 		return nil, err
 	}
-	job := credentialImport{s.users, req, &adminv1.ImportCredentialsResponse{}}
+	job := credentialImport{userService: s.users, req: req, out: &adminv1.ImportCredentialsResponse{}}
 	changes, placeholders, err := job.convert(ctx)
 	if err != nil {
 		return nil, err
@@ -200,9 +202,10 @@ func (j credentialImport) command(ctx context.Context, changes ...*metav1.Creden
 }
 
 // plan reports the outcomes of the changes, and returns the changes that have an effect.
-func (j credentialImport) plan(ctx context.Context, v callerView, all []*metav1.CredentialChange) ([]*metav1.CredentialChange, error) {
+func (j *credentialImport) plan(ctx context.Context, v callerView, all []*metav1.CredentialChange) ([]*metav1.CredentialChange, error) {
 	var effective []*metav1.CredentialChange
 	var newUsers, admins []string
+	var expiries []int64
 	draft := v.Draft()
 	for _, change := range all {
 		name, p := change.GetCredential().GetName(), draft.View().Access().PlanCredential(change, j.req.GetAllowOlder())
@@ -212,7 +215,18 @@ func (j credentialImport) plan(ctx context.Context, v callerView, all []*metav1.
 				credentialLabel(name.GetKind(), name.GetName()))
 			return nil, meta.Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_SECRET, "%w", field.See(err, "allow_older"))
 		}
-		j.report(name.GetKind(), name.GetName(), p)
+		reported := p
+		inEffect := slices.Contains([]string{meta.CredentialImported, meta.CredentialUpdated, meta.CredentialUnchanged}, p.Outcome)
+		if given := change.GetAccount(); given != nil && inEffect {
+			expiries = append(expiries, change.GetCredential().GetExpires())
+			if stored := v.Access().Account(p.Subject); hasOutdatedGroups(stored, given) {
+				note := &metav1.NoteAccount{Subject: p.Subject, Account: given, Seen: stored.GetChanged().GetIndex()}
+				j.newGroups = append(j.newGroups, note)
+				reported.Outcome = meta.CredentialUpdated
+				reported.Detail = strings.TrimPrefix(p.Detail+"; the groups have changed", "; ")
+			}
+		}
+		j.report(name.GetKind(), name.GetName(), reported)
 		if !p.Writes() {
 			continue
 		}
@@ -228,6 +242,11 @@ func (j credentialImport) plan(ctx context.Context, v callerView, all []*metav1.
 			newUsers = append(newUsers, p.Subject)
 		}
 	}
+	if len(expiries) > 0 {
+		first := time.Unix(0, slices.Min(expiries)).UTC().Format(time.RFC3339)
+		j.out.Warnings = append(j.out.Warnings, "unlike in Harbor, CLI secrets expire, the first at "+first+
+			": give their clients robot accounts or new tokens before then")
+	}
 	if len(newUsers) > 0 {
 		j.out.Warnings = append(j.out.Warnings, v.localRuleWarnings()...)
 	}
@@ -237,7 +256,20 @@ func (j credentialImport) plan(ctx context.Context, v callerView, all []*metav1.
 	return effective, nil
 }
 
+// hasOutdatedGroups reports whether an earlier import gave an account other groups. The groups of a login take precedence over
+// the source's. stored may be nil.
+func hasOutdatedGroups(stored, given *metav1.Account) bool {
+	fromLogin := strings.HasPrefix(stored.GetChanged().GetActor(), policy.KindUser)
+	sameUser := stored.GetSource() == given.GetSource() && stored.GetId() == given.GetId()
+	return sameUser && !fromLogin && !stored.GetPlaceholder() && !slices.Equal(stored.GetGroups(), given.GetGroups())
+}
+
 func (j credentialImport) commit(ctx context.Context, changes []*metav1.CredentialChange) error {
+	for _, note := range j.newGroups {
+		if _, err := propose(ctx, j.ledger, &metav1.Command{Kind: &metav1.Command_NoteAccount{NoteAccount: note}}); err != nil {
+			return fmt.Errorf("the groups of %s were not updated, and the import can be repeated: %w", note.GetSubject(), err)
+		}
+	}
 	var start, size, applied int
 	for i, change := range changes {
 		size += proto.Size(change)

@@ -137,7 +137,7 @@ func TestAnImportFollowsHarbor(t *testing.T) {
 			f.imports(first, "!'skipped'")
 			f.wantLogin(login, "Secret1", "accepted")
 			f.wantLogin(login, "Secret2", "rejected")
-			f.imports(first, "{'unchanged':2}")
+			f.imports(first, "{'unchanged':2")
 
 			f.imports(second, "'updated'")
 			f.imports(first, "failed_precondition", "allow_older")
@@ -259,7 +259,7 @@ func TestACLISecretIsBoundToItsIssuerAndSubject(t *testing.T) {
 	if f.commit("note_account {subject: 'user:oli@corp' account {source: 'corp' id: 'https://id.test#43'}}") == nil {
 		t.Error("another person got the name")
 	}
-	if err := f.commit("note_account {subject: 'user:oliver@corp' account {source: 'corp' id: 'https://id.test#42'}}"); err != nil {
+	if err := f.commit("envelope {actor {name: 'user:oliver@corp'}} note_account {subject: 'user:oliver@corp' account {source: 'corp' id: 'https://id.test#42'}}"); err != nil {
 		t.Fatal(err)
 	}
 	f.wantLogin("oli", "Secret1", "accepted user:oliver@corp")
@@ -311,4 +311,25 @@ func TestAnImportNamesTheAccountsThatBecomeAdmins(t *testing.T) {
 	f := newHarborFixture(t)
 	f.want("root", "ApplyObjects", "{'objects':[{'name':'ops','accessRule':{'who':['user:mia'],'role':'admin','repositories':['**']}}]}")
 	f.importWith("'dryRun':true,", harborUser("Secret1"), "same in Harbor: user:mia'")
+}
+
+func TestARepeatedImportUpdatesTheGroupsOfACLISecret(t *testing.T) {
+	f := newHarborFixture(t)
+	f.want("root", "ApplyObjects",
+		"{'objects':[{'name':'all','accessRule':{'who':['group:corp-dev','group:corp-ops'],'role':'viewer','repositories':['**']}}]}")
+	f.imports(harborCLISecret("Secret1"))
+	moved := strings.Replace(harborCLISecret("Secret1"), "'dev'", "'ops'", 1)
+	f.importWith("'dryRun':true,", moved, "groups have changed")
+	f.imports(moved, "groups have changed")
+	f.want("root", "ListUsers", "{'name':'oli@corp'}", "'corp-ops'", "!'corp-dev'")
+	f.imports(harborCLISecret("Secret2"), "secret has changed; the groups")
+	f.want("root", "ListUsers", "{'name':'oli@corp'}", "!'corp-ops'", "'corp-dev'")
+}
+
+func TestARepeatedImportRenewsACLISecret(t *testing.T) {
+	f, secret := newHarborFixture(t), harborCLISecret("Secret1")
+	f.importWith("'cliSecretLifetime':'3600s',", secret, "CLI secrets expire")
+	f.imports(secret, "expiry has changed")
+	f.imports(secret, "'unchanged':2", "CLI secrets expire")
+	f.wantLogin("oli", "Secret1", "accepted")
 }

@@ -70,15 +70,22 @@ func (v callerView) permissionsOf(known accounts, subject string) (*adminv1.Acco
 		if policy.RoleHas(rule.GetRole(), policy.Pull) {
 			out.Pull = append(out.Pull, rule.GetRepositories()...)
 		}
+		allTags := len(rule.GetTags()) == 0 || policy.MatchesTag(rule.GetTags(), policy.AllTags)
+		if policy.RoleHas(rule.GetRole(), policy.Delete) && allTags {
+			out.Delete = append(out.Delete, rule.GetRepositories()...)
+		}
+		if policy.RoleHas(rule.GetRole(), policy.Administer) {
+			out.Administer = append(out.Administer, rule.GetRepositories()...)
+		}
 		switch {
 		case !policy.RoleHas(rule.GetRole(), policy.Push):
-		case len(rule.GetTags()) == 0 || policy.MatchesTag(rule.GetTags(), policy.AllTags):
+		case allTags:
 			out.Push = append(out.Push, rule.GetRepositories()...)
 		default:
 			out.PushSomeTags = append(out.PushSomeTags, rule.GetRepositories()...)
 		}
 	}
-	for _, patterns := range []*[]string{&out.Pull, &out.Push, &out.PushSomeTags} {
+	for _, patterns := range []*[]string{&out.Pull, &out.Push, &out.PushSomeTags, &out.Delete, &out.Administer} {
 		slices.Sort(*patterns)
 		*patterns = slices.Compact(*patterns)
 	}

@@ -18,6 +18,9 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
+// minRenewal is the smallest extension of a valid CLI secret, so that an import that is repeated at once changes nothing.
+const minRenewal = 24 * time.Hour
+
 // ConvertCredential converts one credential of a request, whose defaults must be filled in, and encrypts its hash. old is the
 // row of an earlier import, or nil. KIND_INVALID means that this credential cannot be imported. No error contains a secret or hash.
 // With that error, the change still has the subject and the account of an OIDC user whose name is usable.
@@ -156,10 +159,12 @@ func (a *Authenticator) convertCLISecret(
 		return err
 	}
 	hash := a.importedHash(old)
-	if old.GetSourceId() == from.GetId() && hash.Matches(secret) {
-		row.Expires = old.GetExpires() // a repeated import extends nothing
-	} else {
+	// The lifetime starts again with each import, because the first can precede the switch by months.
+	switch gain := time.Duration(row.GetExpires() - old.GetExpires()); {
+	case old.GetSourceId() != from.GetId() || !hash.Matches(secret):
 		hash = passwords.NewHarborSecret(secret)
+	case gain < minRenewal && old.GetExpires() > time.Now().UnixNano():
+		row.Expires = old.GetExpires()
 	}
 	return a.sealSecret(row, old, hash)
 }

@@ -39,6 +39,10 @@ func TestActiveDirectoryNestsOnlySecurityGroups(t *testing.T) {
 			}
 		}
 	}
+	members, err := nested("(cn=release)", "").NestedGroups(t.Context(), cn("release"))
+	if err != nil || strings.Join(members, " ") != outside+" "+cn("team") {
+		t.Errorf("got the nested groups %q, %v", members, err)
+	}
 	required := nested(securityGroup, cn("release"))
 	wantPerson(t, required, "bob", nil)
 	wantPerson(t, required, "eve", auth.ErrAbsent)

@@ -104,3 +104,49 @@ func (c *conn) resolveGroup(dn string) (name string, others []string, _ error) {
 	}
 	return groups.Prefix + name, others, nil
 }
+
+// NestedGroups returns the sorted DNs of the groups that are direct members of an existing group, if logins follow nested groups.
+func (d *Directory) NestedGroups(ctx context.Context, dn string) (nested []string, err error) {
+	in := d.cfg.Groups.Entries
+	switch d.cfg.Groups.Nested {
+	case "", NestedOff:
+		return nil, nil
+	case ActiveDirectory:
+		in.Base, in.Filter = domainOf(in.Base), securityGroup
+	}
+	_, err = d.query(ctx, func(c *conn) (_ auth.Person, err error) {
+		nested, err = c.nestedGroups(in, dn)
+		return auth.Person{}, err
+	})
+	slices.Sort(nested)
+	return slices.Compact(nested), err
+}
+
+// nestedGroups searches in both directions, because Active Directory truncates member lists, and other servers may lack memberOf.
+func (c *conn) nestedGroups(in Entries, dn string) (nested []string, _ error) {
+	request := c.cfg.Groups.request("", 1, "member", "uniqueMember")
+	request.BaseDN, request.Scope = dn, goldap.ScopeBaseObject
+	found, err := c.searchLimited(request)
+	if err != nil || len(found) == 0 {
+		return nil, err
+	}
+	var members []*goldap.DN
+	var filters []string
+	values := found[0].GetEqualFoldAttributeValues
+	for _, value := range slices.Concat(values("member"), values("uniqueMember")) {
+		if member := parseDNOrEmpty(value); len(member.RDNs) > 0 && isWithin(value, in.Base) {
+			name := member.RDNs[0].Attributes[0]
+			members, filters = append(members, member), append(filters, equalityFilter(name.Type, name.Value))
+		}
+	}
+	listed, err := c.groupsWith(in, filters...)
+	if err != nil {
+		return nil, err
+	}
+	listed = slices.DeleteFunc(listed, func(e *goldap.Entry) bool { return !slices.ContainsFunc(members, parseDNOrEmpty(e.DN).EqualFold) })
+	linked, err := c.groupsWith(in, equalityFilter("memberOf", dn))
+	for _, entry := range append(listed, linked...) {
+		nested = append(nested, entry.DN)
+	}
+	return nested, err
+}

@@ -36,6 +36,8 @@ type accessStats struct {
 	failedInARow int
 	secretsKnown bool
 	expiring     []*adminv1.Secret // sorted by expiry time
+	// next is the first of them that a machine may depend on, or nil.
+	next *adminv1.Secret
 }
 
 // WatchAccess registers metrics for consecutive failed logins and for secrets that expire soon. No series contains the name of
@@ -45,11 +47,23 @@ func (r *Registry) WatchAccess(ledger meta.Ledger, failedInARow func() int) erro
 		s := accessStats{failedInARow: failedInARow()}
 		err := ledger.View(context.Background(), meta.Read{Local: true}, func(v *meta.View) (err error) {
 			s.expiring, err = admin.Expiring(v.Access())
+			s.next = firstMachineSecret(v.Access(), s.expiring)
 			return err
 		})
 		s.secretsKnown = err == nil
 		return s
 	}, reportAccess)
+}
+
+// firstMachineSecret returns the first secret that belongs to a robot, or that was imported and has been used, or nil.
+func firstMachineSecret(access meta.Access, secrets []*adminv1.Secret) *adminv1.Secret {
+	for _, s := range secrets {
+		imported := access.CredentialSecret(access.Credential(s.GetSubject())).ID == s.GetId()
+		if strings.HasPrefix(s.GetSubject(), "robot:") || (imported && s.GetLastUsed() != nil) {
+			return s
+		}
+	}
+	return nil
 }
 
 func reportAccess(out Samples, s accessStats) {
@@ -64,10 +78,7 @@ func reportAccess(out Samples, s accessStats) {
 	out.Gauge("pontoon_robot_secrets_expiring",
 		"Robot secrets that expire within 14 days; `pontoon robot list` shows them.", float64(len(robots)))
 	out.Gauge("pontoon_personal_tokens_expiring", "Personal tokens that expire within 14 days.", float64(len(s.expiring)-len(robots)))
-	var next time.Time
-	if len(robots) > 0 {
-		next = robots[0].GetExpires().AsTime()
-	}
-	out.If(len(robots) > 0).Gauge("pontoon_robot_secret_expiry_seconds",
-		"Time until the next robot secret expires, among those that expire soon.", time.Until(next).Seconds())
+	out.If(s.next != nil).Gauge("pontoon_robot_secret_expiry_seconds",
+		"Time until the next robot secret or used Harbor CLI secret expires, among those that expire soon.",
+		time.Until(s.next.GetExpires().AsTime()).Seconds())
 }

@@ -182,5 +182,5 @@ func TestSelfContainedBackupSurvivesTheLossOfAllStores(t *testing.T) {
 	r.WaitForOutput("owned by this cluster", "gc", "status")
 	r.MustCLI("gc", "verify")
 	expectSuccess(t, r, "copied 0,", "snapshot", "save", backup, "--layers")
-	expectSuccess(t, r, "no longer needed", "import", "status")
+	expectSuccess(t, r, "not in use", "import", "status")
 }

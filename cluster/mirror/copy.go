@@ -346,6 +346,10 @@ func (p *pair) checkTarget(ctx context.Context, r route, tag string, from tagVal
 	if deletedLater || (to.digest != "" && !p.replaces(r, from, to)) {
 		return to, true, nil
 	}
+	keep, err = p.isOutdatedImport(ctx, r, tag, from, to)
+	if keep || err != nil {
+		return to, keep, err
+	}
 	keep, err = p.wasLostInFailover(ctx, r, tag, from, to)
 	if keep || err != nil {
 		return to, keep, err

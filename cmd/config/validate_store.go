@@ -136,6 +136,6 @@ func (v *validator) noticeDistributionImages(key, where string) {
 	v.notice(key, "%s contains images of distribution in %s. They are not served until you import them with `pontoon import in-place`. "+
 		"Alternatively, run the old registry on another port, copy them with `pontoon import registry OLD-HOST:PORT`, "+
 		"and only then delete that directory. "+
-		"After an import in place, do not delete it until `pontoon import status` shows that it is no longer needed",
+		"After an import in place, do not delete it until `pontoon import status` shows that it is not in use",
 		where, distributionPrefix)
 }

@@ -380,8 +380,8 @@ groups:
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "The secret of a robot account expires in {{ $value | humanizeDuration }}."
-          description: "The secret of a robot account expires in less than 7 days."
+          summary: "A robot secret or Harbor CLI secret expires in {{ $value | humanizeDuration }}."
+          description: "A robot secret, or a used CLI secret from Harbor, expires in less than 7 days. `pontoon status` names it."
           runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/docs/admin/robot-accounts.md#rotate-or-revoke-a-secret
       - alert: PontoonPublicCertificateExpires
         expr: min by (job) (pontoon_public_certificate_expiry_seconds{job=~"pontoon.*"}) < 7 * 86400

@@ -137,6 +137,6 @@ func TestAFailoverNeedsNoImportedStore(t *testing.T) {
 	var status struct{ Cluster struct{ ID string } }
 	standby.DecodeCLI(&status, "status")
 	expectOutput(t, standby, true, "snapshot verify latest --deep", "valid: cluster "+status.Cluster.ID)
-	expectOutput(t, standby, true, "import status", "no longer needed")
+	expectOutput(t, standby, true, "import status", "not in use")
 	images.ExpectAll(t, "the next standby", harness.NewClient(startStandby(d, "next", second, 1, "").Nodes[0].URL()))
 }

@@ -149,7 +149,7 @@ func migrateUnderKills(t *testing.T, inDirectory bool) {
 	status, err := importStatus(d.Leader(time.Minute))
 	harness.Must(t, err)
 	says("", "snapshot", "retire", status.NeededByBackup)
-	says("no longer needed", "import", "status")
+	says("not in use", "import", "status")
 	time.Sleep(2 * time.Second) // wait out gc.delay, so that an incorrect deletion would happen now
 	says("", "gc", "run", "--wait")
 	if !maps.Equal(before, oldFiles(t, opt.Root)) {

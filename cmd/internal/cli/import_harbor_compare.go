@@ -26,7 +26,7 @@ func newImportHarborCompare(a *app) *cobra.Command {
 	var only string
 	cmd := &cobra.Command{
 		Use: "compare URL", Short: "Compare the images and permissions of Harbor and Pontoon",
-		Long: `Compare every tag and manifest, which accounts can log in, and what each user, group and robot may pull and push.
+		Long: `Compare every tag and manifest, which accounts can log in, and what each may pull, push, delete and administer.
 A node also logs in to the remote of each registry endpoint.
 "missing" means only in Harbor, and "extra" means only in Pontoon. Access that only Harbor grants is listed first: before
 going back to Harbor, revoke it there.

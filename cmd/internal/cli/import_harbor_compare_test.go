@@ -123,6 +123,12 @@ func TestHarborComparisonFindsPlantedAccessDifferences(t *testing.T) {
 		t.Errorf("got new secrets of %s", got)
 	}
 
+	r.do("project member add team user:bob --role admin", "project member add team user:alice --role developer")
+	r.wantNew(flags,
+		"permission-missing user:alice: administer team/** / -",
+		"permission-missing user:alice: delete team/** / -",
+		"permission-extra user:bob: - / administer team/**")
+
 	// A permission of all accounts is one difference.
 	r.do("project update library --visibility private", "project update empty --visibility public",
 		"project member add signed everybody --role viewer")
@@ -183,6 +189,18 @@ func TestHarborComparisonFindsPlantedImageDifferences(t *testing.T) {
 		"tag-extra team/app:new: - / sha256:…",
 		"tag-extra team/multi:other: - / sha256:…",
 		"manifest-extra team/multi@sha256:…: - / present")
+}
+
+func TestHarborComparisonDoesNotVerifyCachedImages(t *testing.T) {
+	r := newCutOverRig(t, "main")
+	r.do("remote create up HARBOR")
+	r.expect("caches: [{prefix: hub, remote: up, allow: '**'}]", "apply -f - --yes", exitOK, "")
+	const repositories = "/projects/hub/repositories?sort=repository_id&" + harborFirstPage
+	r.harbor.Set("/projects?"+harborFirstPage, `[{"project_id":2,"name":"hub","registry_id":1}]`)
+	r.harbor.Set(repositories, "[]")
+	r.wantNew("--only images")
+	r.harbor.Set(repositories, `[{"id":1,"name":"hub/db"}]`)
+	r.wantNew("--only images", "unverified hub: cached images / …pontoon import registry…")
 }
 
 // Each project has five robots, and half of the projects are public. The mock fails the test on any request beyond the lists of

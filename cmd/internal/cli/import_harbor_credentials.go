@@ -65,7 +65,7 @@ dump changes nothing. If some credentials cannot be imported, the command import
 	flags.StringVar(&c.keyFile, "key-file", "", "`FILE` with Harbor's encryption key, usually /data/secret/keys/secretkey")
 	flags.StringVar(&c.robotPrefix, "robot-prefix", "", "the `PREFIX` of robots' login names (default: the dump's setting, or robot$)")
 	flags.StringVar(&c.oidcSuffix, "oidc-suffix", "", "name OIDC users NAME@`ISSUER`, as in the access files (default: by email address)")
-	flags.Var(newDurationFlag(&c.lifetime, 90*24*time.Hour), "cli-secret-lifetime", "how long newly imported CLI secrets stay valid")
+	flags.Var(newDurationFlag(&c.lifetime, 90*24*time.Hour), "cli-secret-lifetime", "how long CLI secrets stay valid after this import")
 	flags.Var(newDurationFlag(&c.maxIdle, 30*24*time.Hour), "cli-secret-max-idle",
 		"skip a CLI secret if its user has not used Harbor for this long")
 	flags.StringVar(&c.source, "source", "harbor", "a `NAME` for this Harbor, if you import several")

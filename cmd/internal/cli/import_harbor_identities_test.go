@@ -102,6 +102,13 @@ func TestHarborsLDAPAccountsAreResolvedInTheDirectory(t *testing.T) {
 	directory.Serve(strings.Replace(recordedDirectory(), "member: uid=emil,"+slapd.People+"\n", "", 1))
 	r.wantNew(access, "permission-missing user:emil: pull shop/** / -")
 
+	directory.Serve(strings.Replace(recordedDirectory(), "member: uid=ann,", "member: cn=Temps,"+slapd.Groups+"\nmember: uid=ann,", 1) +
+		slapd.Group("Temps", "uid=temp"))
+	r.wantNew(access)
+	useGroups(`filter: "(!(ou:dn:=external))", nested: walk`)
+	importAccess(`group:Shop-Team\) contains cn=Temps`)
+	r.wantNew(access, "unverified group:Shop-Team: - / …members of cn=Temps…")
+
 	directory.Kill()
 	r.expect("", "import harbor HARBOR --dir DIR", exitUnavailable, "unavailable")
 	r.apply("access", "nothing to change")

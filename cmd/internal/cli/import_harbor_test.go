@@ -193,6 +193,9 @@ func TestImportedHarborSettingsTakeEffect(t *testing.T) {
 	h.want("vulnerability exemption list", "CVE-2026-1004")
 	h.want("export", "bytes: 10GiB", "pushes: allow", "prefix: proxy", "target: upstream:backup/**")
 
+	// The switch disables Harbor's webhooks, and retention is activated later, in another shell.
+	h.harbor.Edit("/projects/2/webhook/policies?sort=id&"+harborFirstPage, `"enabled":true`, `"enabled":false`)
+	h.want("import harbor webhook-secrets HARBOR", "HARBOR_WEBHOOK_1_1_URL")
 	h.want("retention run --yes")
 	h.want("tag list team/app", "dev-1")
 	must(t, os.Remove(filepath.Join(h.dir, "settings", "retention-inactive.yml")))

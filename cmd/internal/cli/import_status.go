@@ -125,6 +125,11 @@ func legacyStoreState(s *adminv1.OldStore) string {
 	case unused && s.GetGivenUp():
 		return "decommissioned: no layer is served from it, and garbage collection deletes the unused objects"
 	}
+	const notInUse = "not in use: Pontoon reads nothing from it, but it may have images that were never imported"
+	if s.GetGivenUp() { // nothing more can be imported
+		return notInUse
+	}
 	// Other folders may belong to the cluster's own store.
-	return "no longer needed: you can delete its docker/ folder and its entry in the stores setting"
+	return fmt.Sprintf("%s. Before you delete its docker/ folder and its entry in the stores setting, look for them with "+
+		"`pontoon import in-place %s --dry-run`, or for Harbor with `pontoon import harbor compare`", notInUse, s.GetName())
 }

@@ -187,8 +187,12 @@ func (r identityResolver) ResolveGroup(ctx context.Context, req *adminv1.Resolve
 		return nil, resolveError(errNoDirectory)
 	}
 	name, others, err := r.providers.ldap.ResolveGroup(ctx, req.GetDn())
+	var nested []string
+	if err == nil && name != "" {
+		nested, err = r.providers.ldap.NestedGroups(ctx, req.GetDn())
+	}
 	if err != nil {
 		return nil, resolveError(err)
 	}
-	return &adminv1.ResolveGroupResponse{Name: name, OtherDns: others}, nil
+	return &adminv1.ResolveGroupResponse{Name: name, OtherDns: others, NestedDns: nested}, nil
 }

@@ -4062,6 +4062,14 @@ components:
       type: object
       description: AccountPermissions lists repository patterns. Every account also has the permissions of anonymous, and every account but anonymous has those of everybody; these are not repeated. A user also has the permissions of the groups that an identity provider reports at login.
       properties:
+        administer:
+          type: array
+          description: The patterns on which the account is an admin.
+          items: {type: string}
+        delete:
+          type: array
+          description: The patterns on which the account may delete images.
+          items: {type: string}
         disabled:
           type: boolean
           description: True if the account is disabled, or no longer in the directory or the access rules. It then has no permissions.
@@ -9796,6 +9804,10 @@ components:
         name:
           type: string
           description: The group's name in this registry. Empty if auth.ldap.groups does not select the entry.
+        nestedDns:
+          type: array
+          description: The DNs of the groups that are direct members of the group, if auth.ldap.groups.nested gives their members its roles.
+          items: {type: string}
         otherDns:
           type: array
           description: The DNs of other groups that have the same name, and therefore the same roles.

@@ -13,7 +13,7 @@ import (
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 )
 
-// grant is the permission to pull from or push to the repositories of a pattern.
+// grant is the permission for an action on the repositories of a pattern.
 type grant struct{ action, pattern string }
 
 // The actions of a grant. Only Pontoon has pushSomeTags.
@@ -21,6 +21,8 @@ const (
 	pull         = "pull"
 	push         = "push"
 	pushSomeTags = "push some tags to"
+	deleteImages = "delete"
+	administer   = "administer"
 )
 
 func (g grant) String() string { return g.action + " " + g.pattern }
@@ -38,7 +40,9 @@ func (s grants) cover(g grant) bool {
 
 func grantsOf(a *adminv1.AccountPermissions) grants {
 	out := grants{}
-	for action, patterns := range map[string][]string{pull: a.GetPull(), push: a.GetPush(), pushSomeTags: a.GetPushSomeTags()} {
+	for action, patterns := range map[string][]string{
+		pull: a.GetPull(), push: a.GetPush(), pushSomeTags: a.GetPushSomeTags(), deleteImages: a.GetDelete(), administer: a.GetAdminister(),
+	} {
 		for _, pattern := range patterns {
 			out[grant{action, pattern}] = true
 		}

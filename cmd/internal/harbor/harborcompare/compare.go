@@ -1,12 +1,12 @@
 // Package harborcompare compares a Harbor registry with Pontoon: all tags and manifests, the accounts that can log in, the
-// repositories that each account may pull from and push to, and the logins to other registries.
+// repositories that each account may pull from, push to, delete from and administer, and the logins to other registries.
 //
 // # Guarantees
 //
 //   - It changes neither registry.
 //   - Harbor's permissions are derived from its API, and Pontoon's are evaluated by a node. Neither uses the import's conversion.
 //   - Each LDAP user of Harbor is compared with the groups that a login would have on each side.
-//   - An account or remote that cannot be checked is in Report.Unverified.
+//   - An account, remote or cache that cannot be checked is in Report.Unverified.
 //   - The requests grow with the number of projects, repositories, remotes and external accounts, and with the pages of each list.
 //
 // # Non-guarantees
@@ -14,7 +14,7 @@
 //   - Neither side is a snapshot, so concurrent changes may appear as differences.
 //   - It compares no layers and no secrets, and ignores quotas, immutable tags and read-only modes. Of policies, it reports only
 //     the pulls that Pontoon denies for lack of a scan.
-//   - People who never logged in to Harbor are covered only by their groups, without nested groups.
+//   - People who never logged in to Harbor are covered only by their groups.
 package harborcompare
 
 import (

@@ -12,8 +12,8 @@ import (
 	"github.com/pontoon-registry/pontoon/meta/policy"
 )
 
-// This file models how Harbor authorizes pulls and pushes (its packages common/security and common/rbac/project). A test checks the
-// model against the tokens that a real Harbor issued.
+// This file models how Harbor authorizes requests (its packages common/security and common/rbac/project). A test checks the
+// pulls and pushes against the tokens that a real Harbor issued.
 
 // The kinds of imported credentials.
 const (
@@ -50,18 +50,20 @@ func (a *account) credential() credentialName { return credentialName{a.kind, a.
 
 func (a *account) makeAdmin() {
 	a.admin = true
-	a.grants[grant{pull, policy.Everything}] = true
-	a.grants[grant{push, policy.Everything}] = true
+	a.addRole(policy.Everything, harbor.RoleProjectAdmin)
 }
 
-func (a *account) addRole(project string, role harbor.Role) {
-	pattern := policy.ProjectPattern(project)
-	switch role {
-	case harbor.RoleProjectAdmin, harbor.RoleMaintainer, harbor.RoleDeveloper:
-		a.grants[grant{pull, pattern}] = true
-		a.grants[grant{push, pattern}] = true
-	case harbor.RoleGuest, harbor.RoleLimitedGuest:
-		a.grants[grant{pull, pattern}] = true
+var roleActions = map[harbor.Role][]string{
+	harbor.RoleProjectAdmin: {pull, push, deleteImages, administer},
+	harbor.RoleMaintainer:   {pull, push, deleteImages},
+	harbor.RoleDeveloper:    {pull, push},
+	harbor.RoleGuest:        {pull},
+	harbor.RoleLimitedGuest: {pull},
+}
+
+func (a *account) addRole(pattern string, role harbor.Role) {
+	for _, action := range roleActions[role] {
+		a.grants[grant{action, pattern}] = true
 	}
 }
 
@@ -104,7 +106,7 @@ func (c *comparison) readHarborAccounts(ctx context.Context) ([]*account, error)
 		robots = append(robots, own...)
 		for _, m := range members {
 			if member := entities[entity{m.Type, m.EntityID}]; member != nil { // old versions keep the roles of deleted users
-				member.addRole(p.Name, m.Role)
+				member.addRole(policy.ProjectPattern(p.Name), m.Role)
 			}
 		}
 		return err
@@ -173,7 +175,7 @@ func (c *comparison) robotAccount(r harbor.Robot) *account {
 	case r.ExpiresAt != -1 && !a.expires.After(c.now):
 		a.inactive = "expired"
 	}
-	for _, action := range []string{pull, push} {
+	for _, action := range []string{pull, push, deleteImages} {
 		for _, pattern := range robotPatterns(r, action, c.projects) {
 			a.grants[grant{action, pattern}] = true
 		}

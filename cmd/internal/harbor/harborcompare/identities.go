@@ -59,6 +59,9 @@ func (c *comparison) identifyGroup(ctx context.Context, a *account) error {
 		a.unverified = "only the OIDC provider knows the members"
 		return nil
 	}
+	if nested := found.GetNestedDns(); len(nested) > 0 {
+		a.unverified = "auth.ldap.groups.nested also gives the roles to the members of " + strings.Join(nested, "; ")
+	}
 	if a.admin { // Harbor recognizes its admin group by the DN alone
 		return nil
 	}

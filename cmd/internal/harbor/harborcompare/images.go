@@ -36,17 +36,22 @@ func (c *comparison) compareImages(ctx context.Context) error {
 			c.add(Difference{Kind: chartsMissing, Name: p.Name, Harbor: verb.Count(p.Charts, "chart") + " in ChartMuseum"})
 		}
 	}
-	projects := c.compareCaches(caches)
+	c.compareCaches(caches)
 	repositories := map[string]presence{}
 	for _, name := range names {
 		if !c.excludes(name) && !slices.Contains(c.report.Caches, projectOf(name)) {
 			repositories[name] = presence{pontoon: true}
 		}
 	}
-	err = forEach(ctx, c, "listing the repositories of projects", projects, func(ctx context.Context, p harbor.Project) error {
+	err = forEach(ctx, c, "listing the repositories of projects", c.projects, func(ctx context.Context, p harbor.Project) error {
 		listed, err := c.Harbor.Repositories(ctx, p)
 		if err != nil {
 			return fmt.Errorf("list the repositories of %s in Harbor: %w", p.Name, err)
+		}
+		if len(listed) > 0 && slices.Contains(c.report.Caches, p.Name) {
+			c.add(Difference{Kind: unverified, Name: p.Name, Harbor: "cached images", Pontoon: "the cache lacks images that its " +
+				"upstream has removed: save each with `pontoon import registry HARBOR IMAGE --prefix saved`"})
+			return nil
 		}
 		c.mu.Lock()
 		defer c.mu.Unlock()
@@ -63,22 +68,19 @@ func (c *comparison) compareImages(ctx context.Context) error {
 	})
 }
 
-// compareCaches returns the projects that are not a cache on both sides.
-func (c *comparison) compareCaches(caches []string) (others []harbor.Project) {
+// compareCaches sets Report.Caches, and reports the projects that are a cache on only one side.
+func (c *comparison) compareCaches(caches []string) {
 	for _, p := range c.projects {
 		inHarbor, inPontoon := p.RegistryID != 0, policy.Covers(caches, policy.ProjectPattern(p.Name))
 		switch {
 		case inHarbor && inPontoon:
 			c.report.Caches = append(c.report.Caches, p.Name)
-			continue
 		case inHarbor:
 			c.add(Difference{Kind: cacheDifferent, Name: p.Name, Harbor: "pull-through cache"})
 		case inPontoon:
 			c.add(Difference{Kind: cacheDifferent, Name: p.Name, Pontoon: "pull-through cache"})
 		}
-		others = append(others, p)
 	}
-	return others
 }
 
 func (c *comparison) compareRepository(ctx context.Context, name string, in presence) error {

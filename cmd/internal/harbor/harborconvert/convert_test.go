@@ -222,3 +222,13 @@ func TestOtherFilesAreNotReplaced(t *testing.T) {
 		t.Errorf("got %v, %v", err, statErr)
 	}
 }
+
+func TestRulesThatMayNeverWorkAreReported(t *testing.T) {
+	h := harbortest.Start(t, "main")
+	h.Edit("/retentions/2", `"cron":"[^"]*"`, `"cron":""`)
+	h.Edit("/replication/policies?sort=id&"+firstPage, `"backup"`, `"Up/"`)
+	c := convert(t, h)
+	c.wantNote(unscheduledRetention, "shop", "team")
+	c.wantNote(needsCatalog, "library/pull-all")
+	c.wantNote(invalidReplication, "approved-only", "push releases: its namespace is invalid")
+}

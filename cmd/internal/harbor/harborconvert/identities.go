@@ -125,6 +125,8 @@ func (s *source) groupSubject(ctx context.Context, g harbor.Group, uses map[stri
 	}
 	subject := harbor.GroupSubject(found.GetName())
 	switch {
+	case len(found.GetNestedDns()) > 0:
+		return subject, note{nestedGroups, []string{key + " (" + subject + ") contains " + strings.Join(found.GetNestedDns(), "; ")}}, nil
 	case g.DN != "":
 		return subject, note{ldapGroups, []string{key + " is " + subject}}, nil
 	case subject != policy.KindGroup+key:

@@ -14,6 +14,7 @@ import (
 	"github.com/pontoon-registry/pontoon/cluster/schedule"
 	"github.com/pontoon-registry/pontoon/cmd/internal/harbor"
 	"github.com/pontoon-registry/pontoon/cmd/internal/harbor/doublestar"
+	"github.com/pontoon-registry/pontoon/meta"
 	"github.com/pontoon-registry/pontoon/meta/policy"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
@@ -47,6 +48,9 @@ func (p *part) convertReplications(ctx context.Context) error {
 			}
 			if rule.GetEvents() {
 				p.note(firstRun, name)
+			}
+			if rule.GetPull() && strings.Contains(rule.GetRepositories(), "*") {
+				p.note(needsCatalog, name)
 			}
 			byProject[project] = append(byProject[project], &adminv1.Object{Name: name, Spec: &adminv1.Object_Mirror{Mirror: spec}})
 		}
@@ -144,6 +148,9 @@ func (p *part) convertFilters(filters []harbor.Filter, rule *metav1.MirrorRule) 
 func route(r harbor.Replication, pattern string) (from, to string, err error) {
 	if r.Namespace == "" {
 		return pattern, pattern, nil
+	}
+	if err := meta.ParseRepository(path.Clean(r.Namespace)); err != nil {
+		return "", "", fmt.Errorf("its namespace is invalid: %w", err)
 	}
 	parts := strings.Split(pattern, "/")
 	last := len(parts) - 1

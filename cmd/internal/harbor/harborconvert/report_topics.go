@@ -38,6 +38,9 @@ var (
 	ldapGroups = &topic{Wider,
 		"LDAP groups match by name instead of DN. These names are unique now, but a new group with one of them would get its roles.",
 		"Restrict auth.ldap.groups.base to branches in which only admins create groups."}
+	nestedGroups = &topic{Wider,
+		"The members of nested LDAP groups also get the roles of these groups. Harbor reads only a user's own memberOf.",
+		"Review those members, or set auth.ldap.groups.nested to off."}
 	adminsReplicate = &topic{Wider,
 		"Project admins can start these replication rules. In Harbor, only system admins could.",
 		"If a rule needs approval, add 'paused: true' to it: only a registry-wide admin can resume it."}
@@ -49,7 +52,7 @@ var (
 		"If Pontoon has other projects, replace ** with their own projects."}
 	firstRun = &topic{Wider,
 		"These replication rules first copy all existing tags. Harbor copied only new pushes.",
-		"To review a rule first, add 'paused: true' to it."}
+		"Tags that were not imported in place can replace newer ones at the target. To review a rule first, add 'paused: true' to it."}
 	signatures = &topic{Wider,
 		"These projects no longer require signatures. Harbor accepted any signature, and Pontoon needs a signer.",
 		"Add the signers and a signature policy with `pontoon policy apply`."}
@@ -100,11 +103,17 @@ var (
 		"These robots are from before Harbor 2.2, and have no secret that can be imported.",
 		"Issue new secrets with `pontoon robot rotate`."}
 	needsScanner = &topic{Action,
-		"These projects deny pulls of unscanned images. Unlike in Harbor, that includes artifacts that cannot be scanned.",
-		"Configure scan.scanners, and wait for the scans before the switch. For Helm charts, narrow the policy."}
+		"These projects deny pulls of unscanned images. Unlike in Harbor, that includes images that cannot be scanned.",
+		"Configure scan.scanners, and wait for the scans before the switch."}
 	inactiveRetention = &topic{Action,
 		"Retention is inactive: the rule harbor-inactive keeps all tags of these projects.",
 		"To activate it, remove that rule from settings/retention-inactive.yml. Untagged images need gc.untagged."}
+	unscheduledRetention = &topic{Action,
+		"The retention rules of these projects have no schedule, so they run only on demand or on the registry-wide schedule.",
+		"Set a schedule in Harbor and repeat the import, or set it with `pontoon retention update` after the migration."}
+	needsCatalog = &topic{Action,
+		"These replication rules pull by pattern, which needs /v2/_catalog. Docker Hub denies it, and Harbor serves it only to admins.",
+		"Test each with `pontoon replication run`. If it fails, list the repositories in Harbor's filter, as in vendor/{db,web}."}
 	lostTags = &topic{Action,
 		"Once retention is active, Pontoon would delete these tags, which Harbor would keep.",
 		"Add keep rules. Harbor keeps all tags of a retained image, and Pontoon does not know Harbor's pulls."}
@@ -118,8 +127,8 @@ var (
 		"Harbor did not verify the TLS certificates of these targets. Pontoon always does.",
 		"Add 'ca' to a remote, or add the CA to the system certificates of the nodes."}
 	emptyCache = &topic{Action,
-		"These proxy projects become caches, which start empty and cannot be created over pushed images.",
-		"With `pontoon import registry`, pass --exclude 'PROJECT/**' for each."}
+		"These proxy projects become caches, which start empty: images that their upstreams have removed are lost.",
+		"Save those with `pontoon import registry HARBOR IMAGE --prefix saved`. In a full copy, pass --exclude 'PROJECT/**' for each."}
 )
 
 // Objects and settings that are not imported.

@@ -82,6 +82,8 @@ func (p *part) convertRetention(ctx context.Context, repositories []harbor.Repos
 	if schedule := r.converted.GetSchedule(); schedule != "" {
 		spec := &adminv1.Object_RetentionSchedule{RetentionSchedule: &adminv1.RetentionScheduleSpec{Schedule: schedule}}
 		p.settings = append(p.settings, &adminv1.Object{Name: p.project.Name, Spec: spec})
+	} else {
+		p.note(unscheduledRetention, p.project.Name)
 	}
 	p.inactive = append(p.inactive, retentionObject(&metav1.RetentionRule{
 		Name: inactiveRule, Repositories: []string{policy.ProjectPattern(p.project.Name)}, Tags: []string{"*"}, KeepAlways: true,

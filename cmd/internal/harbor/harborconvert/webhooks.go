@@ -26,13 +26,20 @@ type Secret struct {
 	Value    string `json:"value"`
 }
 
-// Secrets reads the URLs and headers of the webhooks.
+// Secrets reads the URLs and headers of all webhooks. It includes disabled webhooks, because the files are still applied after
+// the switch has disabled them in Harbor.
 func Secrets(ctx context.Context, client *harbor.Client) (secrets []Secret, err error) {
 	r, err := newResult(ctx, client, time.Time{})
 	if err != nil {
 		return nil, err
 	}
-	err = harbor.ForEach(ctx, client, r.parts[1:], func(ctx context.Context, p *part) error { return p.convertWebhooks(ctx) })
+	err = harbor.ForEach(ctx, client, r.parts[1:], func(ctx context.Context, p *part) error {
+		webhooks, err := p.Webhooks(ctx, p.project)
+		for _, w := range webhooks {
+			p.convertWebhook(w)
+		}
+		return err
+	})
 	for _, p := range r.parts {
 		secrets = append(secrets, p.secrets...)
 	}
@@ -53,20 +60,26 @@ func (p *part) convertWebhooks(ctx context.Context) error {
 			p.note(disabled, "webhook "+p.qualify(w.Name))
 			continue
 		}
-		actions := p.convertEvents(w)
-		for i, target := range w.Targets {
-			name := p.qualify(numbered(harbor.ObjectName(w.Name), i))
-			if len(actions) == 0 || !validTarget(target) {
-				p.note(invalidWebhook, name)
-				continue
-			}
-			spec := p.convertTarget(name, fmt.Sprintf("HARBOR_WEBHOOK_%d_%d", w.ID, i+1), target)
-			spec.Actions = actions
-			objects = append(objects, &adminv1.Object{Name: name, Spec: &adminv1.Object_Webhook{Webhook: spec}})
-		}
+		objects = append(objects, p.convertWebhook(w)...)
 	}
 	p.settings = append(p.settings, p.withinLimit("webhook", maxProjectAutomations, objects)...)
 	return err
+}
+
+// convertWebhook returns an object for each valid target, and records its secrets.
+func (p *part) convertWebhook(w harbor.Webhook) (objects []*adminv1.Object) {
+	actions := p.convertEvents(w)
+	for i, target := range w.Targets {
+		name := p.qualify(numbered(harbor.ObjectName(w.Name), i))
+		if len(actions) == 0 || !validTarget(target) {
+			p.note(invalidWebhook, name)
+			continue
+		}
+		spec := p.convertTarget(name, fmt.Sprintf("HARBOR_WEBHOOK_%d_%d", w.ID, i+1), target)
+		spec.Actions = actions
+		objects = append(objects, &adminv1.Object{Name: name, Spec: &adminv1.Object_Webhook{Webhook: spec}})
+	}
+	return objects
 }
 
 // numbered names one of several objects that result from one of Harbor's. harbor.ObjectName never returns two underscores.

@@ -151,7 +151,11 @@ type AccountPermissions struct {
 	// True for a user who has no account on the responding node, and for a robot without a valid secret or a trust mapping.
 	NoLogin bool `protobuf:"varint,6,opt,name=no_login,json=noLogin,proto3" json:"no_login,omitempty"`
 	// The addresses to which a robot is limited.
-	From          []string `protobuf:"bytes,7,rep,name=from,proto3" json:"from,omitempty"`
+	From []string `protobuf:"bytes,7,rep,name=from,proto3" json:"from,omitempty"`
+	// The patterns on which the account may delete images.
+	Delete []string `protobuf:"bytes,8,rep,name=delete,proto3" json:"delete,omitempty"`
+	// The patterns on which the account is an admin.
+	Administer    []string `protobuf:"bytes,9,rep,name=administer,proto3" json:"administer,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -235,6 +239,20 @@ func (x *AccountPermissions) GetFrom() []string {
 	return nil
 }
 
+func (x *AccountPermissions) GetDelete() []string {
+	if x != nil {
+		return x.Delete
+	}
+	return nil
+}
+
+func (x *AccountPermissions) GetAdminister() []string {
+	if x != nil {
+		return x.Administer
+	}
+	return nil
+}
+
 var File_pontoon_admin_v1_permission_proto protoreflect.FileDescriptor
 
 const file_pontoon_admin_v1_permission_proto_rawDesc = "" +
@@ -247,7 +265,7 @@ const file_pontoon_admin_v1_permission_proto_rawDesc = "" +
 	"\x17ListPermissionsResponse\x12@\n" +
 	"\baccounts\x18\x01 \x03(\v2$.pontoon.admin.v1.AccountPermissionsR\baccounts\x12&\n" +
 	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\x12\x18\n" +
-	"\asources\x18\x03 \x03(\tR\asources\"\xc7\x01\n" +
+	"\asources\x18\x03 \x03(\tR\asources\"\xff\x01\n" +
 	"\x12AccountPermissions\x12\x18\n" +
 	"\asubject\x18\x01 \x01(\tR\asubject\x12\x12\n" +
 	"\x04pull\x18\x02 \x03(\tR\x04pull\x12\x12\n" +
@@ -255,7 +273,11 @@ const file_pontoon_admin_v1_permission_proto_rawDesc = "" +
 	"\x0epush_some_tags\x18\x04 \x03(\tR\fpushSomeTags\x12\x1a\n" +
 	"\bdisabled\x18\x05 \x01(\bR\bdisabled\x12\x19\n" +
 	"\bno_login\x18\x06 \x01(\bR\anoLogin\x12\x12\n" +
-	"\x04from\x18\a \x03(\tR\x04from2\x80\x01\n" +
+	"\x04from\x18\a \x03(\tR\x04from\x12\x16\n" +
+	"\x06delete\x18\b \x03(\tR\x06delete\x12\x1e\n" +
+	"\n" +
+	"administer\x18\t \x03(\tR\n" +
+	"administer2\x80\x01\n" +
 	"\x11PermissionService\x12k\n" +
 	"\x0fListPermissions\x12(.pontoon.admin.v1.ListPermissionsRequest\x1a).pontoon.admin.v1.ListPermissionsResponse\"\x03\x90\x02\x01BDZBgithub.com/pontoon-registry/pontoon/proto/pontoon/admin/v1;adminv1b\x06proto3"
 

@@ -241,7 +241,9 @@ type ResolveGroupResponse struct {
 	// The group's name in this registry. Empty if auth.ldap.groups does not select the entry.
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	// The DNs of other groups that have the same name, and therefore the same roles.
-	OtherDns      []string `protobuf:"bytes,2,rep,name=other_dns,json=otherDns,proto3" json:"other_dns,omitempty"`
+	OtherDns []string `protobuf:"bytes,2,rep,name=other_dns,json=otherDns,proto3" json:"other_dns,omitempty"`
+	// The DNs of the groups that are direct members of the group, if auth.ldap.groups.nested gives their members its roles.
+	NestedDns     []string `protobuf:"bytes,3,rep,name=nested_dns,json=nestedDns,proto3" json:"nested_dns,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -290,6 +292,13 @@ func (x *ResolveGroupResponse) GetOtherDns() []string {
 	return nil
 }
 
+func (x *ResolveGroupResponse) GetNestedDns() []string {
+	if x != nil {
+		return x.NestedDns
+	}
+	return nil
+}
+
 var File_pontoon_admin_v1_provider_proto protoreflect.FileDescriptor
 
 const file_pontoon_admin_v1_provider_proto_rawDesc = "" +
@@ -311,10 +320,12 @@ const file_pontoon_admin_v1_provider_proto_rawDesc = "" +
 	"\x13ResolveGroupRequest\x12\x0e\n" +
 	"\x02dn\x18\x01 \x01(\tR\x02dn\x12\x16\n" +
 	"\x06issuer\x18\x02 \x01(\tR\x06issuer\x12\x12\n" +
-	"\x04name\x18\x03 \x01(\tR\x04name\"G\n" +
+	"\x04name\x18\x03 \x01(\tR\x04name\"f\n" +
 	"\x14ResolveGroupResponse\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1b\n" +
-	"\tother_dns\x18\x02 \x03(\tR\botherDns2\xd6\x01\n" +
+	"\tother_dns\x18\x02 \x03(\tR\botherDns\x12\x1d\n" +
+	"\n" +
+	"nested_dns\x18\x03 \x03(\tR\tnestedDns2\xd6\x01\n" +
 	"\x0fProviderService\x12_\n" +
 	"\vResolveUser\x12$.pontoon.admin.v1.ResolveUserRequest\x1a%.pontoon.admin.v1.ResolveUserResponse\"\x03\x90\x02\x01\x12b\n" +
 	"\fResolveGroup\x12%.pontoon.admin.v1.ResolveGroupRequest\x1a&.pontoon.admin.v1.ResolveGroupResponse\"\x03\x90\x02\x01BDZBgithub.com/pontoon-registry/pontoon/proto/pontoon/admin/v1;adminv1b\x06proto3"
