@@ -18,6 +18,18 @@ type KeyWriter interface {
 	PutKey(ctx context.Context, key string, size int64, r io.Reader) error
 }
 
+// OverwriteError is the error of PutKey and AppendKey if the existing object is unreadable, and must be deleted before its key can be
+// written. An operator may still be able to recover that object, so call Delete only after verifying another copy.
+type OverwriteError struct {
+	Err    error
+	Delete func(context.Context) error
+}
+
+func (e *OverwriteError) Error() string { return e.Err.Error() }
+
+// Unwrap returns the store's error.
+func (e *OverwriteError) Unwrap() error { return e.Err }
+
 // CopyExactly copies r to w until io.EOF or the end of ctx, and fails unless r has exactly size bytes. It never writes more
 // than size bytes.
 func CopyExactly(ctx context.Context, w io.Writer, r io.Reader, size int64) error {

@@ -47,6 +47,9 @@ func (a Access) SecuritySettings() map[string]string {
 	return out
 }
 
+// RecordsLogin reports whether the command version records the settings that RequiresLogin reads.
+func (a Access) RecordsLogin() bool { return a.system.GetVersion() >= version12 }
+
 // RequiresLogin reports whether the leader's configuration is known to have a login method.
 func (a Access) RequiresLogin() bool {
 	return slices.ContainsFunc(a.system.GetSettings().GetSecurity(), func(s *metav1.NamedSetting) bool {

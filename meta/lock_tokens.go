@@ -69,3 +69,12 @@ func (t *change) startTokenSeries() {
 		t.put(fencingKey(), t.fencingTokens().withSeries(t.index, t.index, t.wall))
 	}
 }
+
+// RestoreWarnings returns the warnings for an operator who has restored a state with this system row.
+func RestoreWarnings(system *metav1.System) []string {
+	if system.GetVersion() >= version12 {
+		return nil
+	}
+	return []string{"the upgrade is not finalized, and a rollback would lower the fencing tokens of locks: " +
+		"if you use them, do not roll back, or reset the highest token in each protected system afterwards"}
+}

@@ -337,3 +337,17 @@ func TestUpgradeDeletesAnAliasThatACacheCovers(t *testing.T) {
 	s.accept("raise-version to=12")
 	s.wantOldNameServes("a/old")
 }
+
+func TestUpgradeFindsALiftedRevocationWhoseNameIsInUse(t *testing.T) {
+	for _, pattern := range []string{"a/old", "a/**"} {
+		s := smallRepository(t, version11)
+		s.accept("%s", revocationLine("", pattern, false))
+		s.renameTo("b/new")
+		s.accept(`remove_alias {name: "a/old"}`)
+		s.clock += renameKept + hour
+		s.accept("tidy\nput repo=a/old digest=@unrelated")
+		if got, err := s.view().CheckUpgrade(0); len(got) != 1 || !strings.HasSuffix(got[0].Message, " in b/new") {
+			t.Errorf("%s: the upgrade announces %v, %v", pattern, got, err)
+		}
+	}
+}

@@ -13,6 +13,9 @@ import (
 // it could. A new field would not be stored before finalization, which is when the upgrade check needs it.
 const assessed, notAssessed = "assessed", "not assessed: "
 
+// ReasonEndOfSupport starts the reason for SetAssessment if the packages were checked, but their release gets no new advisories.
+const ReasonEndOfSupport = "OS packages get no advisories since the end of support of "
+
 // SetAssessment records in the report of a completed scan why the operating system was not assessed. reason is empty if it was
 // assessed, or if the image has none.
 func SetAssessment(r *metav1.Report, reason string) {
@@ -34,10 +37,21 @@ func assessmentOf(r *metav1.Report) string {
 }
 
 // LacksAssessment reports whether an earlier release stored a report of the Trivy program, which may therefore look clean by
-// mistake. It is false for Harbor's adapter, whose version starts with "v" and whose reports name no operating system.
+// mistake.
 func LacksAssessment(r *metav1.Report) bool {
-	version, isTrivy := strings.CutPrefix(r.GetProgram(), "Trivy ")
-	return isTrivy && !strings.HasPrefix(version, "v") && !isUnscannable(r) && assessmentOf(r) == ""
+	return AssessesSystems(r.GetProgram()) && !isUnscannable(r) && assessmentOf(r) == ""
+}
+
+// AssessesSystems reports whether a scanner program reports unsupported operating systems. It is false for Harbor's Trivy adapter,
+// whose version starts with "v".
+func AssessesSystems(program string) bool {
+	version, isTrivy := strings.CutPrefix(program, "Trivy ")
+	return isTrivy && !strings.HasPrefix(version, "v")
+}
+
+// omitsSystem reports whether an unassessed report has only language packages.
+func omitsSystem(r *metav1.Report) bool {
+	return isUnassessed(r) && !strings.HasPrefix(assessmentOf(r), notAssessed+ReasonEndOfSupport)
 }
 
 // isUnassessed reports whether the last completed scan could not assess the image's operating system.
@@ -49,7 +63,7 @@ func (v *View) IsPartlyScanned(repository string, d Digest) (partly bool) {
 	scanners, _ := v.ScannersOf(repository) // the error is kept in rows.err
 	for _, s := range scanners {
 		switch report := v.reportWithEncryption(d, s.GetName()); {
-		case isUnassessed(report):
+		case omitsSystem(report):
 			partly = true
 		case report.GetScanned() != nil && !isUnscannable(report):
 			return false

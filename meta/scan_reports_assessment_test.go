@@ -77,3 +77,18 @@ func TestUnassessedImagesAreListedBeforeFinalizationAndDeniedAfterIt(t *testing.
 	c.expect(c.put(app, fedora, "prod-2"), "denied", "fedora 40")
 	c.pulls("prod-static", static, "quiet")
 }
+
+func TestTheUpgradeCheckNamesAnImageThatIsPulledByDigest(t *testing.T) {
+	c := newAdmissionFixtureOfVersion(t, version11)
+	d := c.assess(c.image("untagged"), ReasonEndOfSupport+"debian 9")
+	c.policy(`gates {name: "g" repositories: "**" severity: SEVERITY_HIGH refuse_pulls: true deny_unscanned: true}`)
+	if got, err := c.view().CheckUpgrade(c.wall); len(got) != 1 || !strings.HasSuffix(got[0].Message, app+"@"+d.String()) {
+		t.Errorf("got %v, %v", got, err)
+	}
+	c.pulls("", d, "quiet")
+	c.must(c.text(raiseTo12))
+	c.pulls("", d, "denied")
+	if c.view().IsPartlyScanned(app, d) {
+		t.Error("Harbor's clients get an error for a release that Trivy has checked")
+	}
+}

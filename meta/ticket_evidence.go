@@ -51,7 +51,7 @@ type evidence struct {
 	absent   map[string]bool
 	replaced map[string][]string
 	// unassessed is true if the operating system of a tagged image was not checked. Then only the vulnerabilities in
-	// inLanguagePackage can be gone. They come from unassessed reports, which have no other packages.
+	// inLanguagePackage can be gone. They come from reports that have no other packages.
 	unassessed        bool
 	inLanguagePackage map[string]bool
 }
@@ -123,7 +123,7 @@ func (e *evidence) reported(d Digest) (ids []string) {
 		name, _ := cutName(rest[2:]) // after the severity and the class
 		if id := strings.ToUpper(exposureID(name)); e.gone[id] {
 			ids = append(ids, id)
-			if isUnassessed(e.search.v.report(d, scanner)) {
+			if omitsSystem(e.search.v.report(d, scanner)) {
 				e.inLanguagePackage[id] = true
 			}
 		}

@@ -52,6 +52,8 @@ var upgradeChecks = []struct {
 		"sign, rebuild or exempt them there, or give push permission to the clients that promote them"},
 	{version12, (*View).repositoriesKeepingFormerTags, "makes retention keep the former images of protected tags in these repositories",
 		"allow the deletion of tags that move with each build"},
+	{version12, (*View).namesWithoutAccounts, "cannot reserve these names, which have roles that a new LDAP entry would inherit",
+		"remove the roles of users who have left or were renamed (current users of the directory or the htpasswd file need no change)"},
 	{NewestVersion, (*View).storedOptions, "enables these options, which an older node stored and ignored",
 		"save the objects again without them"},
 }
@@ -170,6 +172,17 @@ func (v *View) rulesDeletingSomeTags(int64) (names []string) {
 		}
 	}
 	return names
+}
+
+// namesWithoutAccounts returns the users who have a role but no account, if LDAP is in use. Versions below 12 deleted the account
+// of a user who left or was renamed.
+func (v *View) namesWithoutAccounts(int64) []string {
+	access := v.Access()
+	isLDAP := func(subject string) bool { return access.Account(subject).GetSource() == policy.SourceLDAP }
+	if !slices.ContainsFunc(access.Accounts(), isLDAP) {
+		return nil
+	}
+	return slices.DeleteFunc(v.rules.NamedUsers(), access.hasUser)
 }
 
 // storedOptions returns the options in rules that are newer than the cluster version. See CheckOptions.

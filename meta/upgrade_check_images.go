@@ -9,30 +9,30 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// maxUpgradeTags limits the tags whose policies CheckUpgrade evaluates.
+// maxUpgradeTags limits the tags and untagged images whose policies CheckUpgrade evaluates.
 const maxUpgradeTags = 20_000
 
-// imagesFailingStricterPolicies returns the tagged images that meet a policy of their repository, but may not from version 10 on.
+// imagesFailingStricterPolicies returns the images that meet a policy of their repository, but may not from version 10 on.
 func (v *View) imagesFailingStricterPolicies(now int64) []string {
 	upgraded := proto.CloneOf(v.system)
 	upgraded.Version = version10
-	return v.findTags(v.rulesForTag, func(rules []admissionRule, repository string, d Digest) bool {
+	return v.findImages(v.rulesForTag, func(rules []admissionRule, repository string, d Digest) bool {
 		return v.failsAt(upgraded, rules, repository, d, now)
 	})
 }
 
-// unassessedImages returns the tagged images that meet a policy with deny_unscanned, but not from version 12 on.
+// unassessedImages returns the images that meet a policy with deny_unscanned, but not from version 12 on.
 func (v *View) unassessedImages(now int64) []string {
 	upgraded := proto.CloneOf(v.system)
 	upgraded.Version = version12
-	return v.findTags(v.rulesDenyingUnscanned, func(rules []admissionRule, repository string, d Digest) bool {
+	return v.findImages(v.rulesDenyingUnscanned, func(rules []admissionRule, repository string, d Digest) bool {
 		return v.hasCompletedScan(repository, d, isUnassessed) && v.failsAt(upgraded, rules, repository, d, now)
 	})
 }
 
-// imagesLackingAssessment returns the tagged images that unassessedImages cannot evaluate before their next scan.
+// imagesLackingAssessment returns the images that unassessedImages cannot evaluate before their next scan.
 func (v *View) imagesLackingAssessment(int64) []string {
-	return v.findTags(v.rulesDenyingUnscanned, func(_ []admissionRule, repository string, d Digest) bool {
+	return v.findImages(v.rulesDenyingUnscanned, func(_ []admissionRule, repository string, d Digest) bool {
 		return v.hasCompletedScan(repository, d, LacksAssessment)
 	})
 }
@@ -55,7 +55,7 @@ func (v *View) revokedImages(now int64) (images []string) {
 	return slices.Compact(images)
 }
 
-// imagesDeniedToReaders returns the tagged images that violate a policy which denies pulls. Before version 12, they can be promoted, and
+// imagesDeniedToReaders returns the images that violate a policy which denies pulls. Before version 12, they can be promoted, and
 // pulled if they have the media types of a signature.
 func (v *View) imagesDeniedToReaders(now int64) []string {
 	denying := func(repository, tag string) []admissionRule {
@@ -63,7 +63,7 @@ func (v *View) imagesDeniedToReaders(now int64) []string {
 			return !r.GetRefusePulls() || !appliesToTag(r, tag)
 		})
 	}
-	return v.findTags(denying, func(rules []admissionRule, repository string, d Digest) bool {
+	return v.findImages(denying, func(rules []admissionRule, repository string, d Digest) bool {
 		ev := v.evaluator(repository, now)
 		return slices.ContainsFunc(rules, func(r admissionRule) bool { return ev.ruling(r, d).Standing == Unmet })
 	})
@@ -104,11 +104,18 @@ func (v *View) hasCompletedScan(repository string, d Digest, matches func(*metav
 	return false
 }
 
-// findTags returns the tags for which rulesFor returns rules, and whose image matches.
-func (v *View) findTags(
+// findImages returns the tags and untagged images for which rulesFor returns rules, and that match.
+func (v *View) findImages(
 	rulesFor func(repository, tag string) []admissionRule, matches func(rules []admissionRule, repository string, d Digest) bool,
 ) (images []string) {
 	checked := 0
+	check := func(rules []admissionRule, repository, reference string, d Digest) bool {
+		if matches(rules, repository, d) {
+			images = append(images, repository+reference)
+		}
+		checked++
+		return checked <= maxUpgradeTags
+	}
 	v.repositoriesUnder("", func(repository string, _ *metav1.Repository) bool {
 		if !v.HasVerdictRules(repository) {
 			return true
@@ -117,21 +124,32 @@ func (v *View) findTags(
 			_, rest := cutName(k[1:])
 			tag, _ := cutName(rest)
 			rules := rulesFor(repository, tag)
-			if len(rules) == 0 {
-				return true
-			}
-			if matches(rules, repository, Digest(v.tag(repository, tag).GetDigest())) {
-				images = append(images, repository+":"+tag)
-			}
-			checked++
-			return checked <= maxUpgradeTags
+			return len(rules) == 0 || check(rules, repository, ":"+tag, Digest(v.tag(repository, tag).GetDigest()))
 		})
+		byDigest := slices.DeleteFunc(rulesFor(repository, ""), func(rule admissionRule) bool {
+			return !rule.GetRefusePulls() || !appliesToTag(rule, "")
+		})
+		if len(byDigest) > 0 {
+			v.eachDigestIn(repository, func(d Digest) bool {
+				isTagged := v.taggedReference(repository, d) != ""
+				return isTagged || v.evaluator(repository, 0).isAttachment(d) || check(byDigest, repository, "@"+d.String(), d)
+			})
+		}
 		return checked <= maxUpgradeTags
 	})
 	if checked > maxUpgradeTags {
 		images = slices.Insert(images, 0, fmt.Sprintf("possibly the unchecked tags after the first %d", maxUpgradeTags))
 	}
 	return images
+}
+
+// eachDigestIn calls fn for the manifests of a repository until it returns false.
+func (r *rows) eachDigestIn(repository string, fn func(Digest) bool) {
+	prefix := nameKey(nil, rangeManifest, repository)
+	r.scan(prefix, nil, func(k, _ []byte) bool {
+		d, _ := cutDigest(k[len(prefix):])
+		return fn(d)
+	})
 }
 
 // rulesForTag returns the rules that select a tag, or that can deny pulls of its image.

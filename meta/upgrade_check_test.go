@@ -58,6 +58,8 @@ func TestTheUpgradeCheckNamesAffectedObjects(t *testing.T) {
 		"reserved remote":      {"replication rule a/m, cache a/hub/**", []string{admin, remote, mirror, cache}},
 		"no project admin":     {"", []string{remote, mirror, cache}},
 		"registry-wide admin":  {"", []string{admin, rule("user:ann", "admin"), remote, mirror}},
+		"role without account": {"user:ann", []string{admin, `note_account {subject: "user:bob" account {source: "ldap" id: "1"}}`}},
+		"role with an account": {"", []string{admin, `note_account {subject: "user:ann" account {source: "ldap" id: "1"}}`}},
 		"ECR login":            {"remote a/ecr", []string{admin, `put_remote {remote {name: "a/ecr" ecr {}}}`}},
 		"operator's retention": {"retention rule a/r", []string{admin, keepRuleFor(`"a/**"`)}},
 		"project's retention":  {"", []string{admin, byAnn + keepRuleFor(`"a/**"`)}},

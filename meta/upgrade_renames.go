@@ -1,6 +1,7 @@
 package meta
 
 import (
+	"maps"
 	"math"
 	"slices"
 
@@ -126,7 +127,29 @@ func (v *View) revocationsToMove(int64) (names []string) {
 }
 
 // strandedRevocations returns the revocations for a name that may have been renamed, although no record of that is left.
-func (v *View) strandedRevocations(int64) (names []string) {
+// The name may be in use again, so it also returns the revocations of any content of a renamed repository.
+func (v *View) strandedRevocations(now int64) (names []string) {
+	if !v.hasPrefix(prefixKey(nil, rangeRevocation)) {
+		return nil
+	}
+	found := map[string]bool{}
+	v.eachFormerNames("", func(repository string, _ *metav1.FormerNames) {
+		if row := v.repository(repository); row == nil || row.GetDeleting() {
+			return
+		}
+		v.eachDigestIn(repository, func(d Digest) bool {
+			for _, r := range v.revocationsInAnyRepository(d, v.verdict(repository, d)) {
+				if v.revoked(repository, r.GetWhat(), r.GetId()) == nil {
+					found[RevokedName(r)+" in "+repository] = true
+				}
+			}
+			return true
+		})
+	})
+	for _, name := range v.revocationsToMove(now) {
+		delete(found, name)
+	}
+	names = slices.Sorted(maps.Keys(found))
 	anyRenamed := v.hasPrefix(prefixKey(nil, rangeFormerNames))
 	for _, r := range v.allRevocations(math.MaxInt) {
 		name := r.GetRepositories()
@@ -136,4 +159,16 @@ func (v *View) strandedRevocations(int64) (names []string) {
 		}
 	}
 	return names
+}
+
+// revocationsInAnyRepository returns the revocations of an image, and of the signatures and keys in its verdict.
+func (r *rows) revocationsInAnyRepository(d Digest, verdict *metav1.Verdict) []*metav1.Revocation {
+	all := slices.Clone(r.revocations(metav1.Revoked_REVOKED_IMAGE, d.Bytes()))
+	for _, j := range allJudgements(verdict) {
+		all = append(all, r.revocations(metav1.Revoked_REVOKED_SIGNATURE, j.GetSignature())...)
+		for _, key := range j.GetKeys() {
+			all = append(all, r.revocations(metav1.Revoked_REVOKED_KEY, key)...)
+		}
+	}
+	return all
 }

@@ -102,7 +102,7 @@ func (d departure) remoteCredentials() (out []dependent, err error) {
 	return out, err
 }
 
-// userCredentials returns the unused links that the subject issued, and the other local users whom the subject created or reset.
+// userCredentials returns the unused links that the subject may have issued, and the other local users whom the subject created or reset.
 // Such a user cannot be revoked, because nothing shows whether the subject or the rightful holder has used the link.
 func (d departure) userCredentials() (out []dependent, err error) {
 	if d.project != "" || !d.rights.Allows(policy.Review, policy.Everything) {
@@ -111,18 +111,23 @@ func (d departure) userCredentials() (out []dependent, err error) {
 	access, now := d.Access(), time.Now().UnixNano()
 	err = access.EachUser(func(subject string, u *metav1.User) bool {
 		issuer := d.involvedActor(u.GetIssued(), u.GetCreated())
-		if issuer == "" || subject == d.subject {
+		hasLink := access.PasswordLink(subject).GetExpires() > now
+		unknownIssuer := hasLink && u.GetIssued() == nil // Command versions below 12 record none.
+		if (issuer == "" && !unknownIssuer) || subject == d.subject {
 			return true
 		}
 		shown := &adminv1.Dependent{
 			Kind: dependentUser, Name: strings.TrimPrefix(subject, policy.KindUser), Detail: u.GetEmail(),
 			Owner: issuer, State: dependentActive,
 		}
-		hasLink := access.PasswordLink(subject).GetExpires() > now
-		if hasLink && d.leavingActor(u.GetIssued()) != "" { // The link of a disabled user works once the user is enabled.
+		switch {
+		case unknownIssuer:
+			shown.Kind = dependentLink
+			out = append(out, dependent{Dependent: shown})
+		case hasLink && d.leavingActor(u.GetIssued()) != "": // The link of a disabled user works once the user is enabled.
 			shown.Kind = dependentLink
 			out = append(out, dependent{Dependent: shown, admins: []string{policy.Everything}})
-		} else if !access.IsDisabled(subject) {
+		case !access.IsDisabled(subject):
 			out = append(out, dependent{Dependent: shown})
 		}
 		return true
@@ -255,7 +260,7 @@ func dependentWarnings(subject string, all []dependent) (out []string) {
 	report(dependentRemote, "remotes whose login "+subject+" may know (change it in the other registry)", dependentActive)
 	report(dependentRemote, "remotes that stop until they get a different login "+
 		"(replace it in the files that you apply, and end the old one in the other registry)", dependentRevoked)
-	report(dependentLink, "users with a valid password link that "+subject+" has seen (`pontoon user reset NAME` replaces it)",
+	report(dependentLink, "users with a valid password link that "+subject+" may have seen (`pontoon user reset NAME` replaces it)",
 		dependentActive)
 	report(dependentUser, "users that "+subject+" created or reset (check that the right person has each account)", dependentActive)
 	return out

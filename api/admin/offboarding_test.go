@@ -264,3 +264,15 @@ func TestOffboardingWarnsBeforeTheUpgradeIsFinalized(t *testing.T) {
 	f.want("root", "Offboard", "{'handOver':'root',"+disableDev+"}", "failed_precondition", "finalize")
 	f.want("root", "DisableSubject", "{'subject':'user:dev'}", stopsHook)
 }
+
+func TestOffboardingNamesALinkWhoseIssuerWasNotRecorded(t *testing.T) {
+	f := newAccessFixture(t)
+	ledger := ledgerOfVersion(t, 11).(*meta.Solo)
+	if err := ledger.Configure(t.Context(), meta.DefaultSettings()); err != nil {
+		t.Fatal(err)
+	}
+	f.serve(func(c *Config) { c.Ledger = ledger })
+	f.want("socket", "ApplyPolicy", rulesOf(fixtureRules))
+	f.want("socket", "CreateUser", "{'name':'new'}")
+	f.want("root", "Offboard", "{'revoke':true,"+disableDev+"}", "'kind':'link','name':'new'", "may have seen")
+}

@@ -130,11 +130,12 @@ func policyWarnings(v *meta.View, p *metav1.VerdictPolicy) (out []string, ineffe
 		}
 	}
 	caches, readErr := v.Proxies().All()
-	if err := cmp.Or(err, readErr); err != nil {
+	scanners, scannersErr := v.Scanners()
+	if err := cmp.Or(err, readErr, scannersErr); err != nil {
 		return nil, nil, err
 	}
 	for _, g := range p.GetGates() {
-		if text := failOpenWarning(g, caches); text != "" {
+		if text := cmp.Or(failOpenWarning(g, caches), coverageWarning(g, scanners)); text != "" {
 			out = append(out, text)
 		}
 	}
@@ -165,12 +166,7 @@ func policyWarnings(v *meta.View, p *metav1.VerdictPolicy) (out []string, ineffe
 
 // failOpenWarning returns a warning if a gate lets unscanned images pass, and otherwise "".
 func failOpenWarning(g *metav1.Gate, caches []*metav1.Proxy) string {
-	inCache := slices.ContainsFunc(caches, func(c *metav1.Proxy) bool {
-		return policy.Covers(g.GetRepositories(), c.GetRepositories()) ||
-			slices.ContainsFunc(g.GetRepositories(), func(pattern string) bool {
-				return policy.Covers([]string{c.GetRepositories()}, pattern)
-			})
-	})
+	inCache := slices.ContainsFunc(caches, func(c *metav1.Proxy) bool { return gateOverlaps(g, c.GetRepositories()) })
 	switch {
 	case !g.GetDenyUnscanned():
 		return fmt.Sprintf("vulnerability policy %s fails open: an image passes if its scan failed or no scanner is available, "+
@@ -178,6 +174,24 @@ func failOpenWarning(g *metav1.Gate, caches []*metav1.Proxy) string {
 	case inCache && !g.GetRefusePulls():
 		return fmt.Sprintf("vulnerability policy %s fails open in a pull-through cache, where only pulls are checked. "+
 			"Add 'pulls: refuse' to fail closed", g.GetName())
+	}
+	return ""
+}
+
+func gateOverlaps(g *metav1.Gate, pattern string) bool {
+	return policy.Covers(g.GetRepositories(), pattern) ||
+		slices.ContainsFunc(g.GetRepositories(), func(own string) bool { return policy.Covers([]string{pattern}, own) })
+}
+
+// coverageWarning returns a warning if a scanner of a gate's repositories cannot report unsupported images, and otherwise "".
+func coverageWarning(g *metav1.Gate, scanners []*metav1.Scanner) string {
+	for _, s := range scanners {
+		applies := len(s.GetRepositories()) == 0 ||
+			slices.ContainsFunc(s.GetRepositories(), func(pattern string) bool { return gateOverlaps(g, pattern) })
+		if applies && s.GetProgram() != "" && !meta.AssessesSystems(s.GetProgram()) {
+			return fmt.Sprintf("vulnerability policy %s counts images with an unsupported operating system as scanned, "+
+				"because scanner %s does not report its coverage. Only the Trivy program does", g.GetName(), s.GetName())
+		}
 	}
 	return ""
 }

@@ -1,6 +1,7 @@
 package azure
 
 import (
+	"errors"
 	"net/http"
 	"slices"
 	"strings"
@@ -153,6 +154,13 @@ func testInspect(t *testing.T, c Config) {
 	if got := names(BlockLifetime); got != "uploads transition" || err != nil || slices.ContainsFunc(found, func(f s3.Finding) bool { return !f.Grave }) {
 		t.Errorf("found %+v, %v, want two grave findings", found, err)
 	}
+	err = s.PutKey(t.Context(), "e/u/a", 1, strings.NewReader("a"))
+	archived, ok := errors.AsType[*blobs.OverwriteError](err)
+	if !ok {
+		t.Fatalf("overwriting an archived blob: got %v", err)
+	}
+	check(t, archived.Delete(t.Context()))
+	putText(t, s, "e/u/a")
 	m.Close()
 	_, err = s.Inspect(t.Context(), time.Hour)
 	wantError(t, err, blobs.ErrUnavailable, "")

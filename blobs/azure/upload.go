@@ -66,12 +66,22 @@ func (s *Store) Finish(ctx context.Context, attempt blobs.Name, p blobs.Progress
 // PutKey implements blobs.KeyWriter. A commit discards the uncommitted blocks of a concurrent writer of key. That writer still
 // succeeds, because the same bytes have the same block IDs, and its list then refers to the committed blocks.
 func (s *Store) PutKey(ctx context.Context, key string, size int64, r io.Reader) error {
-	return s.uploader().PutKey(ctx, key, size, r, func(ctx context.Context, p blobs.Progress) error {
+	err := s.uploader().PutKey(ctx, key, size, r, func(ctx context.Context, p blobs.Progress) error {
 		if err := s.commit(ctx, p, nil); err != nil {
 			return err
 		}
 		return objstore.VerifyLength(ctx, s, key, size)
 	})
+	return s.overwriteError(key, err)
+}
+
+// overwriteError wraps the error of a write to a blob in the archive tier, and returns other errors unchanged. The source of a copy
+// can cause the same error, but then fails the verification that precedes a deletion.
+func (s *Store) overwriteError(key string, err error) error {
+	if responseOf(err).code != "BlobArchived" {
+		return err
+	}
+	return &blobs.OverwriteError{Err: err, Delete: func(ctx context.Context) error { return s.Delete(ctx, key) }}
 }
 
 // AbortMultipart implements blobs.Store. It leaves the blocks for Azure to discard (AZURE-3).

@@ -178,6 +178,21 @@ func (r *Reader) CopyKey(ctx context.Context, to blobs.KeyWriter, from blobs.Sou
 
 // CopyAs is like CopyKey, but stores the layer under the given key.
 func (r *Reader) CopyAs(ctx context.Context, to blobs.KeyWriter, key string, from blobs.Source, l Layer) error {
+	err := r.copyOnce(ctx, to, key, from, l)
+	existing, mustDelete := errors.AsType[*blobs.OverwriteError](err)
+	if !mustDelete {
+		return err
+	}
+	if err := r.Copy(ctx, io.Discard, from, l); err != nil {
+		return err
+	}
+	if err := existing.Delete(ctx); err != nil {
+		return err
+	}
+	return r.copyOnce(ctx, to, key, from, l)
+}
+
+func (r *Reader) copyOnce(ctx context.Context, to blobs.KeyWriter, key string, from blobs.Source, l Layer) error {
 	if appender, ok := to.(blobs.KeyAppender); ok && r.Resumes(l.Size) {
 		return r.copyInSegments(ctx, appender, from, l, Layer{Key: key, Digest: l.Digest, Size: l.Size})
 	}

@@ -95,3 +95,29 @@ func TestReadsKeepToTheRate(t *testing.T) {
 		}
 	})
 }
+
+// archiveTier rejects writes until its object is deleted, as Azure does (https://github.com/rclone/rclone/issues/3982).
+type archiveTier struct {
+	blobs.KeyWriter
+	deleted bool
+}
+
+func (a *archiveTier) PutKey(ctx context.Context, key string, size int64, r io.Reader) error {
+	if a.deleted {
+		return a.KeyWriter.PutKey(ctx, key, size, r)
+	}
+	return &blobs.OverwriteError{Err: errors.New("archived"), Delete: func(context.Context) error {
+		a.deleted = true
+		return nil
+	}}
+}
+
+func TestAnArchivedObjectIsReplacedOnlyByAnIntactCopy(t *testing.T) {
+	for stored, intact := range map[string]bool{"layer": true, "LAYER": false} {
+		from, l := storeWith(t, []byte("layer"), []byte(stored))
+		to := &archiveTier{KeyWriter: mem.New(0)}
+		if err := paced.NewReader(0).CopyKey(t.Context(), to, from, l); (err == nil) != intact || to.deleted != intact {
+			t.Errorf("%s: got %v, deleted: %v", stored, err, to.deleted)
+		}
+	}
+}

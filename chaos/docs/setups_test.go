@@ -119,6 +119,7 @@ func newSetup(t *testing.T) *setup {
 	for i, host := range []setupHost{hostEU1, hostEU2, hostEU3, hostUS, hostAP} {
 		name := fmt.Sprintf("node%d", i+1)
 		n := &harness.Node{T: t, Name: name, LogDir: logs, ConfigFile: filepath.Join(logs, name+".yml")}
+		n.Env = []string{"REGISTRY_BACKUP_VERIFY_SEPARATESITES=true"}
 		n.AssignAddrs()
 		s.nodes[host] = n
 		s.Values = append(s.Values, host.address, n.GossipAddr)

@@ -20,7 +20,8 @@ func TestADamagedBackupInALockedReplicaIsFoundAndReplaced(t *testing.T) {
 	t.Parallel()
 	const survivesSite = "survives  loss of the site"
 	primary, replica := harness.NewBucket(t), harness.NewLockedBucket(t)
-	d := harness.NewCluster(t, primary, harness.Options{NoBalancer: true, ExtraYAML: harness.ReplicaYAML(replica)})
+	settings := "backup: {verify: {separatesites: true}}\n" + harness.ReplicaYAML(replica)
+	d := harness.NewCluster(t, primary, harness.Options{NoBalancer: true, ExtraYAML: settings})
 	leader, followers := d.Roles()
 	n := followers[0]
 	pushLayer(t, n, "v1", 1000)

@@ -190,8 +190,14 @@ func (y *trivy) scan(ctx context.Context, info scannerInfo, t target) (result, e
 type trivyReport struct {
 	SchemaVersion int
 	ArtifactName  string
-	Metadata      struct{ OS struct{ Family, Name string } }
-	Results       checkedList[trivyResult]
+	Metadata      struct {
+		OS struct {
+			Family, Name string
+			EOSL         bool // end of service life
+		}
+		ImageConfig struct{ OS string }
+	}
+	Results checkedList[trivyResult]
 	// omitsPackages is true if Trivy ran without --list-all-pkgs.
 	omitsPackages bool
 }

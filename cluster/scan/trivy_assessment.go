@@ -4,13 +4,16 @@ import (
 	"context"
 	"slices"
 	"strings"
+
+	"github.com/pontoon-registry/pontoon/meta"
 )
 
 const (
 	// unknownFamily is Trivy's name for an operating system that it does not recognize.
 	unknownFamily = "none"
-	// systemFiles matches the files that indicate an operating system. Images built with Nix rarely have an os-release file.
-	systemFiles = `^(etc/os-release|usr/lib/os-release|nix/store/[^/]+/lib/libc\.so)$`
+	// systemFiles matches the files that indicate an operating system. Images built with Nix or BusyBox rarely have an os-release
+	// file. Trivy skips hard links, and the regular file of BusyBox is often its first command, "[".
+	systemFiles = `^(etc/os-release|usr/lib/os-release|nix/store/[^/]+/lib/libc\.so|(usr/)?bin/(busybox|sh|\[))$`
 )
 
 // detectUnknownSystem returns unknownFamily if an image has one of systemFiles, and otherwise "". Trivy's report of a system such as
@@ -34,17 +37,23 @@ func (r trivyReport) unassessed() string {
 	system := r.Metadata.OS
 	name := strings.TrimSpace(system.Family + " " + system.Name)
 	i := slices.IndexFunc(r.Results, func(part trivyResult) bool { return part.Class == "os-pkgs" })
+	// CoreOS, Debian unstable and its derivatives, such as "kali-rolling", get an empty result.
+	isRolling := system.Family == "coreos" || (system.Family == "debian" && strings.Trim(system.Name, "0123456789.") != "")
 	switch {
+	case r.Metadata.ImageConfig.OS == "windows":
+		return "OS packages were not checked: Trivy does not support Windows"
 	case system.Family == "", system.Family == "activestate": // ActiveState images have only language packages
 		return ""
 	case system.Family == unknownFamily:
 		return "OS packages were not checked: Trivy does not recognize the operating system"
 	case i >= 0 && len(r.Results[i].Vulnerabilities) > 0:
-		return ""
-	case i < 0, system.Family == "coreos", strings.HasSuffix(system.Name, "/sid"): // CoreOS and Debian unstable get an empty result
+	case i < 0, isRolling:
 		return "OS packages were not checked: Trivy does not support " + name
 	case len(r.Results[i].Packages) == 0 && !r.omitsPackages:
 		return "OS packages were not checked: Trivy found no package database of " + name
+	}
+	if system.EOSL {
+		return meta.ReasonEndOfSupport + name
 	}
 	return ""
 }

@@ -17,6 +17,7 @@ func TestTrivyReportsAnOperatingSystemThatItDidNotAssess(t *testing.T) {
 		{"debian", "12.5", listed, ""},
 		{"debian", "12.5", empty, "no package database of debian 12.5"},
 		{"debian", "forky/sid", listed, "does not support debian forky/sid"},
+		{"debian", "kali-rolling", listed, "does not support debian kali-rolling"},
 		{"coreos", "4", listed, "does not support coreos 4"},
 		{"fedora", "40", language, "does not support fedora 40"},
 		{"none", "", "", "does not recognize the operating system"},
@@ -55,4 +56,18 @@ func TestAReportWithoutAnAssessmentIsReplacedOnce(t *testing.T) {
 		w.set(func() { w.database = time.Now() }) // its language packages can have new vulnerabilities
 		w.wantScans(2*time.Minute, "fedora")
 	})
+}
+
+func TestWindowsAndReleasesWithoutSupportAreUnassessed(t *testing.T) {
+	const results = `[{"Class": "os-pkgs", "Vulnerabilities": [{"VulnerabilityID": "CVE-1"}]}]`
+	for metadata, want := range map[string]string{
+		`{"ImageConfig": {"os": "windows"}}`:                          "does not support Windows",
+		`{"OS": {"Family": "ubuntu", "Name": "23.04", "EOSL": true}}`: "end of support of ubuntu 23.04",
+	} {
+		var report trivyReport
+		err := decode([]byte(`{"Metadata": `+metadata+`, "Results": `+results+`}`), &report)
+		if got := report.unassessed(); err != nil || !strings.HasSuffix(got, want) {
+			t.Errorf("%s: got %q, %v", metadata, got, err)
+		}
+	}
 }

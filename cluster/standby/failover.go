@@ -163,6 +163,11 @@ func (s *Standby) finishFailover(ctx context.Context, m replica.Marker, preview 
 	report := &Report{Warnings: append([]string{}, warnings...)}
 	v := s.current.View()
 	defer v.Close()
+	system, err := v.System()
+	if err != nil {
+		return nil, err
+	}
+	report.Warnings = append(report.Warnings, meta.RestoreWarnings(system)...)
 	missing, err := s.inspect(ctx, v, report)
 	if err != nil {
 		return nil, err

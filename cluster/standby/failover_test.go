@@ -59,7 +59,7 @@ func TestADamagedLogPreventsNeitherPullsNorAFailover(t *testing.T) {
 				}
 				report, err := restarted.Failover(t.Context(), Options{})
 				check(t, err)
-				if len(report.Warnings) != 1 || !strings.Contains(report.Warnings[0], "gap") {
+				if countWarnings(t, report) != 1 || !strings.Contains(report.Warnings[0], "gap") {
 					t.Errorf("got the warnings %q", report.Warnings)
 				}
 				check(t, openFounded(t, restarted).View(t.Context(), meta.Read{}, func(v *meta.View) error {
@@ -138,7 +138,7 @@ func TestAFailoverWarnsOfAnIncompleteReplica(t *testing.T) {
 		check(t, err)
 		report, err := s.Failover(t.Context(), Options{Preview: true})
 		check(t, err)
-		if len(report.Warnings) != 1 || !strings.Contains(report.Warnings[0], "not complete") {
+		if countWarnings(t, report) != 1 || !strings.Contains(report.Warnings[0], "not complete") {
 			t.Errorf("got the warnings %q", report.Warnings)
 		}
 	})

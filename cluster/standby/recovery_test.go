@@ -78,7 +78,7 @@ func TestAFailoverNamesEveryImageThatLacksALayer(t *testing.T) {
 		for _, preview := range []bool{true, false} {
 			report, err := s.Failover(t.Context(), Options{Preview: preview})
 			check(t, err)
-			if !slices.Equal(report.Images, want) || report.MissingLayers != len(want) || len(report.Tags)+len(report.Warnings) > 0 {
+			if !slices.Equal(report.Images, want) || report.MissingLayers != len(want) || len(report.Tags)+countWarnings(t, report) > 0 {
 				t.Errorf("got %+v, expected the images %v", report, want)
 			}
 		}
@@ -129,7 +129,7 @@ func TestAFailoverLimitsItsSearchAndLogsNoError(t *testing.T) {
 		s.cfg.Layers, s.cfg.Log = endlessListing{p.replica}, slog.New(slog.NewTextHandler(&log, nil))
 		report, err := s.Failover(t.Context(), Options{})
 		check(t, err)
-		if len(report.Warnings) != 1 || !strings.Contains(report.Warnings[0], "ended after 0 layers") || report.MissingLayers > 0 {
+		if countWarnings(t, report) != 1 || !strings.Contains(report.Warnings[1], "ended after 0 layers") || report.MissingLayers > 0 {
 			t.Errorf("got %+v", report)
 		}
 		if strings.Contains(log.String(), "ERROR") {

@@ -257,7 +257,7 @@ func (s *Standby) update(ctx context.Context) error {
 		}
 	}
 	err = s.advance(ctx, m)
-	warnings := []error{s.checkSecret(m)}
+	warnings := []error{s.checkSecret(m), s.checkLoginKnown()}
 	if !errors.Is(err, errIncomplete) {
 		warnings = append(warnings, s.checkMarker(m))
 	}
@@ -368,6 +368,20 @@ func (s *Standby) checkLogin() error {
 			"copy the section auth, and restart the node")
 	}
 	return nil
+}
+
+// checkLoginKnown returns an error if checkLogin may start to fail when the primary site finalizes its upgrade.
+func (s *Standby) checkLoginKnown() error {
+	if !s.cfg.NoLogin || s.current == nil {
+		return nil
+	}
+	v := s.current.View()
+	defer v.Close()
+	if v.Access().RecordsLogin() {
+		return nil
+	}
+	return withAdvice("this node has no login, so it stops serving if a primary site with logins finalizes its upgrade",
+		"if the primary site has the section auth, copy it and restart this node first")
 }
 
 // Propose implements meta.Ledger. It rejects every command.

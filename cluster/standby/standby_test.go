@@ -117,7 +117,7 @@ func TestAFailoverRevertsIncompleteTagsAndFreezesTheOldCluster(t *testing.T) {
 		report, err := s.Failover(t.Context(), Options{})
 		check(t, err)
 		want := []RevertedTag{{"a", "moved", slow.digest.String(), old.digest.String()}, {"a", "new", slow.digest.String(), ""}}
-		if !slices.Equal(report.Tags, want) || report.MissingLayers != 1 || len(report.Warnings) > 0 {
+		if !slices.Equal(report.Tags, want) || report.MissingLayers != 1 || countWarnings(t, report) > 0 {
 			t.Errorf("got %+v, expected the tags %v", report, want)
 		}
 		founded := openFounded(t, s)
@@ -183,5 +183,32 @@ func TestAStandbyWaitsForTheAnnouncedHeartbeatButNoLonger(t *testing.T) {
 		if err := s.Ready(t.Context()); meta.KindOf(err) != metav1.Kind_KIND_UNAVAILABLE {
 			t.Errorf("an outdated standby returns %v", err)
 		}
+	})
+}
+
+// countWarnings expects the warning about a rollback, because the fixture's upgrade is not finalized. It counts the others.
+func countWarnings(t *testing.T, report *Report) int {
+	t.Helper()
+	if !strings.Contains(strings.Join(report.Warnings, "\n"), "a rollback would lower the fencing tokens") {
+		t.Errorf("got the warnings %q", report.Warnings)
+	}
+	return len(report.Warnings) - 1
+}
+
+func TestAStandbyWithoutALoginWarnsUntilFinalization(t *testing.T) {
+	withSites(t, func(t *testing.T, p *primarySite, _ *Standby) {
+		c := p.standbyConfig("s2")
+		c.NoLogin = true
+		s, err := Open(c)
+		check(t, err)
+		defer func() { check(t, s.Close()) }()
+		check(t, s.update(t.Context()))
+		if status := s.Status(); !status.Serving || len(status.Problems) != 1 {
+			t.Errorf("before finalization: %+v", status)
+		}
+		p.must(`raise_version {version: %d}`, meta.NewestVersion)
+		time.Sleep(2 * untilFollowed)
+		check(t, s.update(t.Context()))
+		check(t, s.Check(t.Context()))
 	})
 }

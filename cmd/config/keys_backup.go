@@ -30,7 +30,8 @@ type BackupVerifyConfig struct {
 	Enabled       bool
 	Interval      time.Duration
 	Layers, Bytes int64
-	SeparateDisks bool
+	// The operator confirms these properties, because they cannot be detected.
+	SeparateDisks, SeparateSites, LifecycleChecked bool
 }
 
 // OwnBucket reports whether backup.s3, backup.azure or backup.gcs overrides a setting of storage, such as the bucket or the credentials.
@@ -133,6 +134,20 @@ func backupKeys(c *Config) []key {
 			def:  "false",
 			doc: "Confirms that directories with filesystem.shared are on separate disks, although they appear as one file system. " +
 				"Otherwise `pontoon status` reports the losses that depend on this as unchecked.",
+		},
+		{
+			path: "backup.verify.separatesites",
+			into: flag{&b.Verify.SeparateSites},
+			def:  "false",
+			doc: "Confirms that buckets with the same endpoint, AWS region or Azure account are at separate sites. " +
+				"Otherwise `pontoon status` reports the loss of the site, or of a whole region, as unchecked.",
+		},
+		{
+			path: "backup.verify.lifecyclechecked",
+			into: flag{&b.Verify.LifecycleChecked},
+			def:  "false",
+			doc: "Confirms that no lifecycle rule of an Azure account deletes or archives current blobs. Pontoon cannot read these " +
+				"rules, so check each new one. Otherwise `pontoon status` reports the losses that depend on Azure as unchecked.",
 		},
 
 		{path: "backup.s3.bucket", into: text{&s3.Bucket, nil}, doc: "Separate bucket for backups." + inherited},

@@ -89,6 +89,11 @@ func (c StorageConfig) SameBucket(other StorageConfig) bool {
 	return c.IsBucket() && other.IsBucket() && whole(c) == whole(other)
 }
 
+// SameService reports whether c and other are buckets with the same endpoint, AWS region or Azure account.
+func (c StorageConfig) SameService(other StorageConfig) bool {
+	return c.IsBucket() && other.IsBucket() && c.At(*other.fields().name, "").SameBucket(other)
+}
+
 // AliasOf returns the location of other at the endpoint of c. possible is true if they are different parts of buckets of one name.
 func (c StorageConfig) AliasOf(other StorageConfig) (alias StorageConfig, possible bool) {
 	if !c.IsBucket() || !other.IsBucket() {

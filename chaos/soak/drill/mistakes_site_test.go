@@ -78,7 +78,8 @@ cluster: {node: %s, datadir: %q, secretfile: %q, addr: %q, gossip: {addr: %q}, j
 storage:
 %s
 %s
-backup: {enabled: %t, keep: 1, keepfor: 0s, verify: {separatedisks: true}, encryption: {identityfile: %q, recipients: [%s]}}
+backup: {enabled: %t, keep: 1, keepfor: 0s, verify: {separatedisks: true, separatesites: true},
+  encryption: {identityfile: %q, recipients: [%s]}}
 standby: {enabled: %t}
 gc: {schedule: "@every 3s", unsafeshort: true, grace: 5s, delay: 1s, orphans: 1s, uploads: 10s}
 trash: {keep: 0}

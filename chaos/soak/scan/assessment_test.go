@@ -28,6 +28,8 @@ func TestImagesThatTrivyCannotAssessAreUnscannable(t *testing.T) {
 		"fedora":     {"does not support fedora 40", map[string]string{"etc/fedora-release": "Fedora release 40 (Forty)\n"}},
 		"unstable":   {"does not support debian forky/sid", map[string]string{"etc/debian_version": "forky/sid\n", status: sound}},
 		"stripped":   {"no package database of debian 12.5", map[string]string{"etc/debian_version": "12.5\n"}},
+		"ended":      {"end of support of debian 9.13", map[string]string{"etc/debian_version": "9.13\n", status: sound}},
+		"busybox":    {"does not recognize", map[string]string{"bin/[": "\x7fELF\n"}},
 		"arch":       {"does not recognize", map[string]string{"usr/lib/os-release": "ID=arch\n"}},
 		"gentoo":     {"does not recognize", map[string]string{"etc/os-release": "ID=gentoo\n"}},
 		"nix":        {"does not recognize", map[string]string{"nix/store/a-glibc-2.40/lib/libc.so": "/* GNU ld script\n"}},

@@ -92,6 +92,8 @@ type Bucket struct {
 	Refusal func(error) string
 	// Denied reports whether an error means that valid credentials lack a permission.
 	Denied func(error) bool
+	// HidesRules is true if Inspect can never read the lifecycle rules.
+	HidesRules bool
 
 	// setCredentials makes the driver use the credentials in a Config. It is nil if they cannot be replaced.
 	setCredentials func(context.Context, Config) error

@@ -45,7 +45,7 @@ func openAzure(ctx context.Context, c Config) (*Bucket, error) {
 		return nil, err
 	}
 	return &Bucket{
-		Driver: s, Archive: s.Archive(), Old: s.Old(), Refusal: azure.Refusal, Denied: azure.Denied,
+		Driver: s, Archive: s.Archive(), Old: s.Old(), Refusal: azure.Refusal, Denied: azure.Denied, HidesRules: true,
 		setCredentials: func(ctx context.Context, c Config) error { return s.Renew(ctx, c.Azure) },
 	}, nil
 }

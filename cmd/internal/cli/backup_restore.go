@@ -19,6 +19,8 @@ import (
 	"github.com/pontoon-registry/pontoon/cmd/config"
 	"github.com/pontoon-registry/pontoon/cmd/internal/recovery/outdated"
 	"github.com/pontoon-registry/pontoon/cmd/internal/storage"
+	"github.com/pontoon-registry/pontoon/cmd/verb"
+	"github.com/pontoon-registry/pontoon/meta"
 	"github.com/pontoon-registry/pontoon/meta/units"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
@@ -183,6 +185,7 @@ func (a *app) restoreSnapshot(ctx context.Context, opts snapshotRestoreOptions) 
 		return err
 	}
 	result.ownsStore = dir != nil && !inUse && a.claimFilledStore(ctx, store, result.system)
+	verb.Warn(a.err, meta.RestoreWarnings(result.system))
 	return a.showRestoredSnapshot(c.Config, result)
 }
 

@@ -124,6 +124,8 @@ func (a *app) writeScanReports(w io.Writer, res *adminv1.ExplainVerdictResponse)
 		}
 		if len(r.GetCovered()) > 0 {
 			verb.Say(w, "scanned: %s", reportText(strings.Join(r.GetCovered(), ", ")))
+		} else if r.GetOutcome() == "done" {
+			verb.Say(w, "coverage unknown: the scanner found no packages, or does not report which it checked")
 		}
 		var rows [][]string
 		for _, f := range r.GetFindings() {

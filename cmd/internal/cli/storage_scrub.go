@@ -85,7 +85,7 @@ func (a *app) scrubStatus(ctx context.Context, after string) (*adminv1.ScrubStat
 func (a *app) waitForScrub(ctx context.Context, index uint64) (*adminv1.ScrubStatus, error) {
 	p := a.startProgress()
 	defer p.end()
-	for responded, logged := time.Now(), (time.Time{}); ; {
+	for responded, logged := time.Now(), time.Now(); ; {
 		s, err := a.scrubStatus(ctx, "")
 		switch {
 		case connect.CodeOf(err) == connect.CodeUnavailable && time.Since(responded) < scrubOutageLimit:

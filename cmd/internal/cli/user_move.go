@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"strings"
+	"unicode/utf8"
 
 	"github.com/spf13/cobra"
 
@@ -78,14 +79,29 @@ func (a *app) readUserNames(path string) (users []*adminv1.UserNames, _ error) {
 		if err != nil {
 			return nil, &exitError{exitUsage, fmt.Errorf("%s: %w", path, err)}
 		}
-		if len(record) > 2 {
+		if err := checkMoveRecord(record); err != nil {
 			line, _ := r.FieldPos(0)
-			return nil, &exitError{exitUsage, fmt.Errorf("%s:%d: got %d columns, expected NAME,NEW-NAME or NAME", path, line, len(record))}
+			return nil, &exitError{exitUsage, fmt.Errorf("%s:%d: %w", path, line, err)}
 		}
 		if name, newName := strings.TrimSpace(record[0]), strings.TrimSpace(optionalArg(record[1:])); name != "" || newName != "" {
 			users = append(users, &adminv1.UserNames{Name: name, NewName: newName})
 		}
 	}
+}
+
+// checkMoveRecord rejects the usual mistakes of a spreadsheet's export.
+func checkMoveRecord(record []string) error {
+	switch {
+	case len(record) > 2:
+		return fmt.Errorf("got %d columns, expected NAME,NEW-NAME or NAME", len(record))
+	case !utf8.ValidString(strings.Join(record, ",")):
+		return errors.New("the encoding is not supported: save the file as UTF-8")
+	case len(record) == 1 && strings.ContainsAny(strings.TrimSpace(record[0]), ";\t"):
+		return errors.New("got a semicolon or a tab, expected a comma between the columns")
+	case len(record) == 2 && strings.HasPrefix(record[1], "#"):
+		return fmt.Errorf("the new name %q looks like the error of a spreadsheet formula", record[1])
+	}
+	return nil
 }
 
 func (a *app) writeNameEdits(w io.Writer, res *adminv1.MoveUsersResponse) {

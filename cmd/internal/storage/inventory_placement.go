@@ -23,6 +23,7 @@ func (in *Inventory) checkRules(
 	}
 	findings, inspectErr := b.Inspect(ctx, in.cfg.GC.Uploads)
 	p.RulesUnread = p.RulesUnread || inspectErr != nil
+	p.RulesHidden = p.RulesHidden || (b.HidesRules && !in.cfg.Backup.Verify.LifecycleChecked)
 	for _, finding := range findings {
 		p.RulesUnread = p.RulesUnread || finding.RulesUnread
 		if finding.Grave && finding.Name != "uploads" && !slices.Contains(ignored, finding.Name) {
@@ -85,6 +86,7 @@ func (in *Inventory) placeReplica(ctx context.Context, own, primary config.Stora
 	for c := &own; c != nil; c = c.Marker {
 		sharing, sharingErr := in.sharesStorage(ctx, *c, primary)
 		p.OnDataDisk, p.WithOtherStore = max(p.OnDataDisk, in.OnDataDisk(*c)), max(p.WithOtherStore, sharing)
+		p.MayShareSite = p.MayShareSite || in.mayShareSite(*c, primary)
 		err = errors.Join(err, sharingErr)
 	}
 	return p, err
@@ -94,7 +96,19 @@ func (in *Inventory) placeReplica(ctx context.Context, own, primary config.Stora
 func (in *Inventory) InspectRegion(ctx context.Context, region string) (p verification.Placement, err error) {
 	p.WithOtherStore, err = in.regionSharesStorage(ctx, region)
 	p.RulesUnread = in.comparisonFailed(ctx, err)
+	own, _ := in.cfg.Region(region)
+	for _, s := range in.member.RegionalStores(ctx) {
+		other, configured := in.cfg.Region(s.Region)
+		if configured && s.Region != region && in.mayShareSite(own.Storage, other.Storage) {
+			p.MayShareSite = true
+		}
+	}
 	return in.checkRules(ctx, in.member.Stores.Regional[region].bucket, p)
+}
+
+// mayShareSite reports whether two stores use one service. Only the operator knows whether that service spans several sites.
+func (in *Inventory) mayShareSite(c, other config.StorageConfig) bool {
+	return c.SameService(other) && !in.cfg.Backup.Verify.SeparateSites
 }
 
 // comparisonFailed logs the error of sharesStorage, and reports whether there is one.

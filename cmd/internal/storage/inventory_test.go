@@ -111,3 +111,23 @@ func TestAReplicaDependsOnItsMarkerLocation(t *testing.T) {
 		t.Errorf("got %+v, %v", p, err)
 	}
 }
+
+func TestOneEndpointAndHiddenRulesNeedAConfirmation(t *testing.T) {
+	const login = "region: us-east-1, accesskey: a, secretkey: b, regionendpoint: 'http://127.0.0.1:1'"
+	c := parseConfig(t, "version: 0.1\nstorage: {s3: {bucket: main, "+login+"}}\nreplica: {s3: {bucket: far, "+login+"}}")
+	in, distant := &Inventory{cfg: c.Config}, c.Replica.Storage
+	distant.S3.RegionEndpoint = "http://127.0.0.1:2"
+	if in.mayShareSite(distant, c.Storage) {
+		t.Error("two endpoints may share a site")
+	}
+	for _, confirmed := range []bool{false, true} {
+		c.Backup.Verify.SeparateSites, c.Backup.Verify.LifecycleChecked = confirmed, confirmed
+		p, err := in.placeReplica(t.Context(), c.Replica.Storage, c.Storage)
+		if err == nil {
+			p, err = in.checkRules(t.Context(), &bucket.Bucket{Driver: inspectedDriver{}, HidesRules: true}, p)
+		}
+		if err != nil || p.MayShareSite == confirmed || p.RulesHidden == confirmed {
+			t.Errorf("confirmed %v: got %+v, %v", confirmed, p, err)
+		}
+	}
+}

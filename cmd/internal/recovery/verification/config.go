@@ -78,6 +78,9 @@ type Placement struct {
 	BackupsOnDataDisk          bool
 	// RulesUnread is true if the lifecycle rules of a bucket could not be read, or it could not be compared with another.
 	RulesUnread bool
+	// RulesHidden is true if a service never shows its lifecycle rules. MayShareSite is true if another store uses the same service.
+	// The operator's confirmations clear them.
+	RulesHidden, MayShareSite bool
 }
 
 // Sharing says whether two locations would be lost together. A greater value is worse.

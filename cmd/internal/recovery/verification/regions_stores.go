@@ -213,18 +213,22 @@ func (r Regions) storeLoss() *adminv1.Loss {
 // ownBackups is true if the backups are in one location instead of every store.
 func (r Regions) AddLosses(p *adminv1.Protection, members []*adminv1.Member, ownBackups bool) {
 	store := r.storeLoss()
+	var sharedSite *adminv1.Loss
 	for _, verified := range p.GetLosses() {
-		if verified.GetDetail() == noReplica {
+		switch {
+		case verified.GetDetail() == noReplica:
 			store = worse(store, notChecked("the leader has not verified the regional stores", "wait, or upgrade all nodes"))
-		} else if verified.GetKind() == lossOfBucket {
+		case verified.GetKind() == lossOfBucket:
 			store = worse(store, verified)
+		case verified.GetKind() == lossOfSite && verified.GetNotChecked():
+			sharedSite = verified
 		}
 	}
 	region := regionLoss(members, true)
 	if region == nil {
 		region = &adminv1.Loss{Detail: "all nodes are in one region", Advice: "run nodes in three regions"}
 	} else if region.GetSurvivable() {
-		region = store
+		region = worse(store, sharedSite)
 	}
 	recovery := "the other regions continue"
 	if ownBackups {

@@ -54,6 +54,11 @@ func (f regionFixture) check(detail string, after time.Duration, problem string)
 	if got := p.GetLosses()[len(p.GetLosses())-1]; !strings.Contains(got.GetDetail(), detail) || got.GetSurvivable() != (detail == "continue") {
 		f.t.Errorf("got %v, expected %q", got, detail)
 	}
+	p.Losses = []*adminv1.Loss{{Kind: lossOfNode}, {Kind: lossOfBucket, Survivable: true}, {Kind: lossOfSite, NotChecked: true}}
+	r.AddLosses(p, members, false)
+	if got := p.GetLosses()[len(p.GetLosses())-1]; got.GetSurvivable() {
+		f.t.Errorf("with stores that may share a site: got %v", got)
+	}
 	if err := r.Err(); (err == nil) != (problem == "") || !strings.Contains(fmt.Sprint(err), problem) {
 		f.t.Errorf("got the problem %v, expected %q", err, problem)
 	}

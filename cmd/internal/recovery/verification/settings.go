@@ -9,6 +9,8 @@ import (
 const (
 	settingsAdvice = "correct the bucket's settings, and run `pontoon storage verify`"
 	unreadAdvice   = "check that the bucket responds, and allow s3:GetLifecycleConfiguration (with gcs, storage.buckets.get)"
+	hiddenAdvice   = "check that no rule deletes or archives blobs, and set backup.verify.lifecyclechecked"
+	siteAdvice     = "use a store at another site, or set backup.verify.separatesites if these buckets are at different sites"
 	// inspectInterval is the time between two inspections of a site's settings.
 	inspectInterval = time.Hour
 )

@@ -95,9 +95,16 @@ func (j *Job) report(ctx context.Context) (*adminv1.VerifyProtectionResponse, er
 			Advice: "copy it to a safe place, and set cluster.secretfile to the copy",
 		}
 	}
+	wholeSite := site
+	if slices.ContainsFunc(j.cfg.Regions, j.mayShareSite) || j.mayShareSite(j.cfg.Replica) {
+		wholeSite = worse(site, notChecked("two stores have the same endpoint, AWS region or Azure account", siteAdvice))
+	}
+	if len(j.cfg.Regions) == 0 { // The nodes of other regions have the secret too.
+		wholeSite = worse(wholeSite, secret)
+	}
 	out.Protection.Losses = []*adminv1.Loss{
 		worse(disks, secret), asLoss(lossOfBucket, site, "refill from the replica"),
-		asLoss(lossOfSite, worse(site, secret), "fail over to the replica"),
+		asLoss(lossOfSite, wholeSite, "fail over to the replica"),
 	}
 	if images := j.inventory.images.Load(); images != nil {
 		out.Protection.LostImages, out.Protection.LostImageCount = (*images)[:min(len(*images), maxNamed)], int64(len(*images))
@@ -105,6 +112,8 @@ func (j *Job) report(ctx context.Context) (*adminv1.VerifyProtectionResponse, er
 	out.Problems = slices.Compact(out.GetProblems())
 	return out, nil
 }
+
+func (j *Job) mayShareSite(s *Site) bool { return j.placementOf(s).MayShareSite }
 
 // asLoss returns a copy of l for a kind of loss. recovery is its detail if it is survivable.
 func asLoss(kind string, l *adminv1.Loss, recovery string) *adminv1.Loss {
@@ -193,6 +202,9 @@ func (j *Job) evaluate(ctx context.Context, s *Site, f facts, problems *[]string
 		l = worse(l, objection)
 		if c.placement.RulesUnread { // This is not a problem, because the permission is optional.
 			l = worse(l, notChecked(c.name+" (lifecycle rules) could not be read", unreadAdvice))
+		}
+		if c.placement.RulesHidden {
+			l = worse(l, notChecked("Azure does not show its lifecycle rules", hiddenAdvice))
 		}
 		if c.found != "" {
 			*problems = append(*problems, c.name+": "+c.found)

@@ -216,3 +216,20 @@ func TestDifferentBackupBucketsAreNoProtection(t *testing.T) {
 		t.Errorf("%q is survivable", got)
 	}
 }
+
+func TestASharedServiceAndHiddenRulesAreUnchecked(t *testing.T) {
+	for placement, advice := range map[Placement]string{{MayShareSite: true}: siteAdvice, {RulesHidden: true}: hiddenAdvice} {
+		t.Run(advice, func(t *testing.T) {
+			run(t, func(t *testing.T, f *fixture) {
+				f.stop()
+				f.cfg.Replica.Inspect = func(context.Context) (Placement, error) { return placement, nil }
+				f.lead()
+				losses := f.verify(0).GetLosses()
+				bucket, site := losses[1], losses[2]
+				if bucket.GetNotChecked() != placement.RulesHidden || !site.GetNotChecked() || site.GetAdvice() != advice {
+					t.Errorf("got %v", losses)
+				}
+			})
+		})
+	}
+}
