@@ -164,16 +164,32 @@ func (a *app) runWithLock(ctx context.Context, opts lockOptions, g lockGrant, co
 	if errors.Is(runErr, proctree.ErrNotStopped) {
 		return fmt.Errorf("lock %s stays held until it expires: %w", opts.name, runErr)
 	}
-	// Release the lock even if ctx was canceled by a signal.
-	req := &adminv1.ReleaseLockRequest{Name: opts.name, Token: g.token}
-	_, err := call(context.WithoutCancel(ctx), a, lockService, lockClient.ReleaseLock, req)
-	if runErr != nil {
-		return runErr
+	switch err := a.releaseGrant(ctx, opts, g.token); {
+	case connect.CodeOf(err) == connect.CodeAborted: // The lock was lost after its last renewal.
+		return cmp.Or(runErr, fmt.Errorf("release lock %s: %w", opts.name, err))
+	case err != nil:
+		verb.Say(a.err, "warning: lock %s may stay held until it expires: %s", opts.name, errorMessage(err))
 	}
-	if err != nil {
-		return fmt.Errorf("release lock %s: %w", opts.name, err)
+	return runErr
+}
+
+// lockReleaseTimeout limits the retries of a release, unless --wait is longer.
+const lockReleaseTimeout = time.Minute
+
+// releaseGrant releases the lock, and retries while the node may be restarting. After a signal, it makes one attempt.
+func (a *app) releaseGrant(ctx context.Context, opts lockOptions, token uint64) error {
+	ctx, cancel := context.WithTimeout(ctx, min(opts.ttl, max(opts.wait, lockReleaseTimeout)))
+	defer cancel()
+	req := &adminv1.ReleaseLockRequest{Name: opts.name, Token: token}
+	for retried := false; ; retried = true {
+		_, err := call(context.WithoutCancel(ctx), a, lockService, lockClient.ReleaseLock, req)
+		if err == nil || (retried && connect.CodeOf(err) == connect.CodeAborted) { // An earlier attempt may have succeeded.
+			return nil
+		}
+		if !mayBeRestarting(err) || !pace.Sleep(ctx, lockPollInterval) {
+			return err
+		}
 	}
-	return nil
 }
 
 // keepLock renews a lock that is valid until the given time, whenever a third of its TTL has passed. It returns an error as soon

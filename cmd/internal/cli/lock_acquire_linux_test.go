@@ -30,6 +30,7 @@ type lockFixture struct {
 	t        *testing.T
 	dir      string
 	renewal  atomic.Uint32 // the connect.Code of renewals, or 0
+	release  atomic.Uint32 // the connect.Code of the next release, or 0
 	released atomic.Bool
 	overlap  atomic.Bool // a step was running at a release
 	output   *bufio.Reader
@@ -77,6 +78,9 @@ func (f *lockFixture) RenewLock(context.Context, *adminv1.RenewLockRequest) (*ad
 }
 
 func (f *lockFixture) ReleaseLock(context.Context, *adminv1.ReleaseLockRequest) (*adminv1.ReleaseLockResponse, error) {
+	if code := connect.Code(f.release.Swap(0)); code != 0 {
+		return nil, connect.NewError(code, errors.New("rejected"))
+	}
 	f.released.Store(true)
 	if !f.stepEndsWithin("0") {
 		f.overlap.Store(true)
@@ -153,6 +157,17 @@ func TestLockIsReleasedAfterASignalHasStoppedAllDescendants(t *testing.T) {
 			f.expectReleaseAfterStep()
 		})
 	}
+}
+
+func TestLockRetriesItsReleaseAndKeepsTheExitCode(t *testing.T) {
+	f := newLockFixture(t)
+	f.release.Store(uint32(connect.CodeUnavailable))
+	f.must(f.start("1h", "echo started").Wait())
+	f.expectReleaseAfterStep()
+
+	f.release.Store(uint32(connect.CodePermissionDenied))
+	f.must(f.start("1h", "echo started").Wait())
+	f.expect("may stay held until it expires")
 }
 
 func TestLockLetsAnInterruptedCommandCleanUp(t *testing.T) {
