@@ -135,7 +135,8 @@ func checkSingleCluster(all []Stored) error {
 		}
 	}
 	if len(clusters) > 1 {
-		return fmt.Errorf("open backup: found backups of %d clusters, specify one of %s", len(clusters), strings.Join(clusters, ", "))
+		return fmt.Errorf("open backup: found backups of %d clusters, specify one of %s with --cluster (see `pontoon backup list latest`)",
+			len(clusters), strings.Join(clusters, ", "))
 	}
 	return nil
 }
