@@ -345,18 +345,33 @@ func (c *Config) expectedNodes(ctx context.Context) (int, error) {
 		return 1, nil
 	}
 	for _, entry := range c.Join {
-		host, _, err := net.SplitHostPort(entry)
-		if err != nil {
-			host = entry
-		}
-		// A name that does not resolve yet counts as one node that has not started.
-		addresses, err := net.DefaultResolver.LookupHost(ctx, host)
-		if err == nil && len(largerFamily(addresses)) > 1 {
+		if hosts := hostsAt(ctx, entry); hosts > 1 {
 			return 0, field.Sentencef("cluster.join", "entry %q resolves to %d addresses: "+
-				"set cluster.expect to the number of nodes that form the cluster", entry, len(addresses))
+				"set cluster.expect to the number of nodes that form the cluster", entry, hosts)
 		}
 	}
 	return max(2, len(c.Join)), nil
+}
+
+// countHosts returns the number of hosts at the Join addresses, or Expect if that is higher.
+func (c *Config) countHosts(ctx context.Context) (hosts int) {
+	if len(c.Join) == 0 {
+		return 1
+	}
+	for _, entry := range c.Join {
+		hosts += hostsAt(ctx, entry)
+	}
+	return max(2, hosts, c.Expect)
+}
+
+// hostsAt returns the number of hosts to which an entry of Join resolves.
+func hostsAt(ctx context.Context, entry string) int {
+	host, _, err := net.SplitHostPort(entry)
+	if err != nil {
+		host = entry
+	}
+	addresses, _ := net.DefaultResolver.LookupHost(ctx, host) // A name that does not resolve yet is a node that has not started.
+	return max(1, len(largerFamily(addresses)))
 }
 
 // largerFamily returns the IPv4 or the IPv6 addresses, whichever are more, so that a dual-stack host counts once.

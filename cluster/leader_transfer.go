@@ -39,6 +39,7 @@ type leadershipTransfer struct {
 	leaders *ledger.Leaders
 	peers   *peers
 	term    *leaderTerm
+	health  *memberHealth
 	// host is nil without a listener.
 	host *transport.Host
 
@@ -230,6 +231,8 @@ func (t *leadershipTransfer) transferOnLeader(ctx context.Context, node string, 
 			return id, nil
 		case !slices.Contains(voting, id):
 			return "", reject("node %s is not a voter, so it cannot become leader", id)
+		case slices.ContainsFunc(t.health.members(ctx, t.id), func(m Member) bool { return m.GetId() == id && m.lacksStore }):
+			return "", reject("node %s cannot use the layer store, so it cannot become leader: see `pontoon status` on that node", id)
 		}
 		to, start = id, func() raft.Future { return t.startTo(raft.ServerID(id)) }
 	}

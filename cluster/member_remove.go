@@ -154,8 +154,8 @@ func checkRemoval(id string, before, left, healthy int, force bool) error {
 	return nil
 }
 
-// healthyMembers reports for each member whether it responds and keeps up with the log. A non-voter that is leaving is reported as
-// unhealthy, because it cannot replace a voter.
+// healthyMembers reports for each member whether it responds and keeps up with the log. A non-voter that is leaving or lacks the
+// store is reported as unhealthy, because it cannot replace a voter.
 func (r *removal) healthyMembers(ctx context.Context, servers []raft.Server) map[string]bool {
 	ctx, cancel := context.WithTimeout(ctx, healthTimeout)
 	defer cancel()
@@ -166,10 +166,10 @@ func (r *removal) healthyMembers(ctx context.Context, servers []raft.Server) map
 	for _, s := range servers {
 		wg.Go(func() {
 			h, err := r.health.fetch(ctx, string(s.ID))
-			departing := h.GetLeaving() && s.Suffrage != raft.Voter
+			unsuitable := (h.GetLeaving() || h.GetLacksStore()) && s.Suffrage != raft.Voter
 			mu.Lock()
 			defer mu.Unlock()
-			healthy[string(s.ID)] = err == nil && !departing && h.GetApplied()+maxHealthyLag >= applied
+			healthy[string(s.ID)] = err == nil && !unsuitable && h.GetApplied()+maxHealthyLag >= applied
 		})
 	}
 	wg.Wait()

@@ -141,6 +141,16 @@ type memberHealth struct {
 	absences  absences
 	// leaves counts this node's pending and approved requests to leave.
 	leaves atomic.Int32
+	// checkStore is set by Node.SetStoreCheck, and may be nil.
+	checkStore func() error
+}
+
+// storeProblem returns an error while this node cannot use the layer store.
+func (h *memberHealth) storeProblem() error {
+	if h.checkStore == nil {
+		return nil
+	}
+	return h.checkStore()
 }
 
 // isLeaving reports whether this node has asked to leave the cluster, and was not rejected.
@@ -152,7 +162,7 @@ func (h *memberHealth) local() *clusterv1.HealthResponse {
 	term, _ := strconv.ParseUint(r.Stats()["last_log_term"], 10, 64) // Raft always reports a number
 	resp := &clusterv1.HealthResponse{LastLog: r.LastIndex(), LastLogTerm: term, Applied: h.applied(), LastContact: -1,
 		Elections: h.elections.toWire(time.Now()), DiskSize: space.Size, DiskFree: space.Free, LowOnSpace: space.Level != disk.Roomy,
-		Leaving: h.isLeaving()}
+		Leaving: h.isLeaving(), LacksStore: h.storeProblem() != nil}
 	if r.State() == raft.Leader {
 		resp.LastContact = 0
 	} else if at := r.LastContact(); !at.IsZero() {
@@ -229,7 +239,7 @@ func (h *memberHealth) fillMember(ctx context.Context, m *Member) {
 		return
 	}
 	m.elections = electionsOf(m.GetId(), resp, time.Now())
-	m.leaving = resp.GetLeaving()
+	m.leaving, m.lacksStore = resp.GetLeaving(), resp.GetLacksStore()
 	m.Reachable, m.Applied, m.Heard = true, resp.GetApplied(), time.Duration(resp.GetLastContact())
 	m.DiskSize, m.DiskFree, m.LowOnSpace = resp.GetDiskSize(), resp.GetDiskFree(), resp.GetLowOnSpace()
 	if m.GetId() != h.id {

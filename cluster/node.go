@@ -59,6 +59,7 @@ type Node struct {
 	pulse         *pulse.Pulse
 	leaders       *ledger.Leaders
 	leaderChanges *notifier
+	handover      *handover
 
 	// Writes, reads and locks.
 	ledger  *ledger.Ledger
@@ -194,7 +195,8 @@ func (n *Node) openReporter() error {
 	}
 	n.reporter = &reporter{id: n.id, boot: n.boot, dir: n.dir, raft: n.raft, roster: n.roster, fresh: n.fresh, applied: n.applied,
 		initial: initial, saved: n.dir.loadProgress(), received: make(chan peerReport, reportsBuffer), progress: map[string]uint64{}}
-	return nil
+	n.reporter.changed, err = n.lastChange(initial.lastIndex)
+	return err
 }
 
 // openNetwork sets up trust, the listener, the transport and gossip, as far as they are configured.

@@ -59,7 +59,7 @@ func (n *Node) Run(ctx context.Context) error {
 		func(ctx context.Context) error { return n.raft.watch(ctx, n.leaders, n.leaderChanges) },
 		n.gate.watch, n.dirWatch.run,
 		nodeJob(n.cfg.Jobs, "disk-space", n.spaceWatch.run),
-		n.pulse.Run, n.leaderLoop.run, n.ledger.Run, n.reader.keepFresh, n.saver.run,
+		n.pulse.Run, n.leaderLoop.run, n.handover.run, n.ledger.Run, n.reader.keepFresh, n.saver.run,
 		n.peers.watch, n.reports.watchExpiry, n.membership.watch, n.peerCheck.watch,
 		n.peers.watchMoves, n.bootstrapper.run, n.joinReadiness.watch,
 		nodeJob(n.cfg.Jobs, "log-compaction", n.lifecycle.compact),

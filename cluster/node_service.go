@@ -32,6 +32,7 @@ type service struct {
 	term         *leaderTerm
 	upgrade      *upgrade
 	transfer     *leadershipTransfer
+	handover     *handover
 	admission    *admission
 	removal      *removal
 	membership   *membership
@@ -48,7 +49,9 @@ func (s *service) Propose(ctx context.Context, r *clusterv1.ProposeRequest) (*cl
 }
 
 // ReadIndex returns the leader's read index.
-func (s *service) ReadIndex(context.Context, *clusterv1.ReadIndexRequest) (*clusterv1.ReadIndexResponse, error) {
+func (s *service) ReadIndex(ctx context.Context, _ *clusterv1.ReadIndexRequest) (*clusterv1.ReadIndexResponse, error) {
+	caller, _ := transport.PeerID(ctx)
+	s.handover.callers.LoadOrStore(caller, true)
 	at, err := s.term.readIndex()
 	if err != nil {
 		return nil, refusal.ToStatus(err)

@@ -68,6 +68,8 @@ type Member struct {
 	elections          []Election
 	// leaving is true if the member has asked to leave the cluster.
 	leaving bool
+	// lacksStore is true if the member cannot use the layer store.
+	lacksStore bool
 }
 
 // Status queries every member, for at most half a second. Members that do not respond are listed as unreachable.

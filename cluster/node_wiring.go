@@ -15,8 +15,11 @@ func (n *Node) assemble() {
 	n.integrity = &integrity{id: n.id}
 	n.term = &leaderTerm{id: n.id, cfg: cfg, raft: n.raft, state: n.state, logs: n.logs, space: n.space,
 		checkNotDiverged: n.integrity.checkNotDiverged}
+	n.health = &memberHealth{id: n.id, raft: n.raft, applied: n.applied, roster: n.roster, elections: n.elections,
+		space: n.Space, peers: n.peers}
 	n.transfer = &leadershipTransfer{id: n.id, cfg: cfg, log: n.log, raft: n.raft, roster: n.roster, leaders: n.leaders,
-		peers: n.peers, term: n.term, host: n.host}
+		peers: n.peers, term: n.term, health: n.health, host: n.host}
+	n.handover = &handover{leadershipTransfer: n.transfer}
 	n.assembleLedger(cfg)
 	n.assembleMembers(cfg)
 	n.assembleDisk(cfg)
@@ -28,7 +31,7 @@ func (n *Node) assemble() {
 		raft: n.raft, applied: n.applied, state: n.state, space: n.space, leaders: n.leaders, peers: n.peers,
 		registration: n.registration, health: n.health, ledger: n.ledger, term: n.term, upgrade: n.upgrade,
 		transfer: n.transfer, admission: n.admission, removal: n.removal, membership: n.membership,
-		reports: n.reports})
+		reports: n.reports, handover: n.handover})
 }
 
 // assembleLedger creates the components of the write and read paths.
@@ -49,8 +52,6 @@ func (n *Node) assembleLedger(cfg *Config) {
 // assembleMembers creates the components that track and change membership.
 func (n *Node) assembleMembers(cfg *Config) {
 	n.leaderCalls = &leaderCalls{self: n.id, leaders: n.leaders, peers: n.peers}
-	n.health = &memberHealth{id: n.id, raft: n.raft, applied: n.applied, roster: n.roster, elections: n.elections,
-		space: n.Space, peers: n.peers}
 	n.removal = &removal{id: n.id, log: n.log, raft: n.raft, applied: n.applied, roster: n.roster,
 		health: n.health, leaderCalls: n.leaderCalls, term: n.term, transfer: n.transfer, ledger: n,
 		changing: make(chan struct{}, 1)}

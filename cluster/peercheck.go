@@ -21,9 +21,8 @@ var ErrOtherCluster = errors.New("the nodes in cluster.join serve another cluste
 var errNewerThanCluster = errors.New("the running cluster is outdated, and this data directory may have newer data")
 
 const (
-	// restoreElectionPause is the pause between two rounds of chooseRestore, and restoreElectionTimeout limits all rounds.
-	restoreElectionPause   = 100 * time.Millisecond
-	restoreElectionTimeout = 30 * time.Second
+	// restoreWarningInterval is how often a node logs that it cannot use its provisional restore yet.
+	restoreWarningInterval = 10 * time.Second
 	// comparisonTimeout limits the wait for the peers' first comparison with the stores.
 	comparisonTimeout = time.Minute
 	// recheckPause is the minimum time between two requests that reports have triggered, because each request is a report too.
@@ -55,7 +54,7 @@ type peerCheck struct {
 
 // self returns the current facts about this node. Call it after receiving the reports that it is compared with.
 func (c *peerCheck) self() localNode {
-	self := localNode{peerReport: c.reporter.report(), boots: c.boots}
+	self := localNode{peerReport: c.reporter.report(), boots: c.boots, changed: c.reporter.changed}
 	row, _ := c.roster.node(self.ID) // A node without a row has not been registered at this address.
 	self.moved = row.GetAddress() != self.Address
 	initial := c.reporter.initial
@@ -192,8 +191,8 @@ func (c *peerCheck) checkDirectory(reports []peerReport) error {
 			if self.Confirmed {
 				continue
 			}
-			return fmt.Errorf("%w: stop the node at %s and all other nodes that were started from old copies, and then start this node",
-				errNewerThanCluster, p.Address)
+			return fmt.Errorf("%w: stop the node at %s and all other nodes of that cluster, and then start this node. "+
+				"If too few nodes remain for a quorum, see `pontoon cluster recover --help`", errNewerThanCluster, p.Address)
 		}
 		if how := self.rejection(p); how != "" {
 			c.reporter.rejected.Store(true)
@@ -209,25 +208,29 @@ func (c *peerCheck) checkDirectory(reports []peerReport) error {
 	return nil
 }
 
-// electRestore returns errJoinInstead if this node has a provisional restore that it must not use.
+// electRestore returns errJoinInstead if this node has a provisional restore that it must not use. Like a bootstrap, it waits
+// for the other hosts until ctx ends.
 func (c *peerCheck) electRestore(ctx context.Context, joined []peerReport) error {
 	if !c.dir.currentIdentity().Provisional {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, restoreElectionTimeout)
-	defer cancel()
-	for ctx.Err() == nil {
-		switch c.self().chooseRestore(joined) {
+	for logged := time.Now(); ctx.Err() == nil; joined = c.ask(ctx, c.cfg.Join) {
+		hosts := c.cfg.countHosts(ctx)
+		switch c.self().chooseRestore(joined, hosts) {
 		case useRestore:
-			return nil
+			return ctx.Err()
 		case joinInstead:
 			return errJoinInstead
 		case askAgain:
-			pace.Sleep(ctx, restoreElectionPause)
-			joined = c.ask(ctx, c.cfg.Join)
+			pace.Sleep(ctx, bootstrapInterval)
+		}
+		if time.Since(logged) > restoreWarningInterval {
+			logged = time.Now()
+			c.log.Warn("waiting for a member or a majority of the hosts in cluster.join; if they are lost, "+
+				"empty the data directory and run `pontoon backup restore latest`", "hosts", hosts, "responding", len(joined)+1)
 		}
 	}
-	return fmt.Errorf("wait for another restored node in cluster.join to finish starting: %w", ctx.Err())
+	return fmt.Errorf("wait for the hosts in cluster.join: %w", ctx.Err())
 }
 
 // checkCluster stops this node if it must yield to another cluster. The decision is stored, because this node must not take

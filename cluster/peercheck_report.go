@@ -28,6 +28,8 @@ type peerReport struct {
 	Outdated bool `json:"outdated,omitempty"`
 	// Comparing is true until the node has checked that for the first time.
 	Comparing bool `json:"comparing,omitempty"`
+	// Timelines is roster.timelines, if the node is outdated or comparing.
+	Timelines []logPoint `json:"timelines,omitempty"`
 	// Guest is roster.isGuest.
 	Guest bool `json:"guest,omitempty"`
 
@@ -70,6 +72,8 @@ type reporter struct {
 	applied   func() uint64
 	// initial describes the log before Raft has started.
 	initial logSummary
+	// changed is the last client change in that log.
+	changed logPoint
 	// saved is the progress that the previous process has saved.
 	saved    map[string]uint64
 	received chan peerReport
@@ -109,6 +113,9 @@ func (r *reporter) report() peerReport {
 	}
 	if system != nil && memberIncarnation(system) < ident.Incarnation {
 		report.Life = r.boot // A recovery is not applied yet, and its life differs from that of any other recovery.
+	}
+	if report.Outdated || comparing {
+		report.Timelines = r.roster.timelines()
 	}
 	log := r.currentLog(committed, configIndex)
 	report.LastIndex = max(log.lastIndex, report.Applied)

@@ -17,6 +17,8 @@ type localNode struct {
 	memberIndex uint64
 	// moved is true if the directory was registered with another address.
 	moved bool
+	// changed is the last client change that the directory had at startup.
+	changed logPoint
 }
 
 // rejection returns the departure.How that follows from a peer's report, or "" if the node may run.
@@ -42,8 +44,10 @@ func (n localNode) mayBeNewerThan(peer peerReport) bool {
 	if how == departedRemoved && peer.ConfigIndex <= n.Applied { // This node has applied another entry at that index.
 		return true
 	}
-	ahead := peer.Serving && n.Applied > peer.LastIndex && n.Life == peer.Life
-	return peer.Outdated && (how != "" || ahead)
+	ahead := peer.Serving && n.Applied > peer.LastIndex
+	diverged := !n.Confirmed && peer.lacks(n.changed) // Even without a quorum, the peer's later term would win this node's vote.
+	newer := (ahead || diverged) && n.Life == peer.Life
+	return peer.Outdated && (how != "" || newer)
 }
 
 // awaitsComparison reports whether a peer's report has to be ignored until that peer has compared its cluster with the stores.
@@ -174,9 +178,13 @@ const (
 
 // chooseRestore elects one of the nodes that start with a provisional restore. Each node responds before it asks, so at least one
 // of any two sees the other. The higher ID yields. The lower ID waits for that, because the higher ID may have asked too early.
-func (n localNode) chooseRestore(peers []peerReport) restoreChoice {
+//
+// A majority of the hosts must report that they have no member, because the others may be an unreachable or stopped quorum.
+func (n localNode) chooseRestore(peers []peerReport, hosts int) restoreChoice {
 	choice := useRestore
+	empty := map[string]bool{n.ID: true}
 	for _, p := range peers {
+		empty[p.ID] = true
 		switch {
 		case !n.isOfOtherCluster(p):
 		case !p.Provisional, p.ID < n.ID:
@@ -184,6 +192,9 @@ func (n localNode) chooseRestore(peers []peerReport) restoreChoice {
 		default:
 			choice = askAgain
 		}
+	}
+	if len(empty) <= hosts/2 {
+		return askAgain
 	}
 	return choice
 }

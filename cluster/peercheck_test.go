@@ -209,6 +209,56 @@ func TestQuorumOfOldCopiesDoesNotRejectTheMembers(t *testing.T) {
 	})
 }
 
+func TestOutdatedQuorumWithALongerLogDoesNotEraseAPush(t *testing.T) {
+	withFleet(t, func(t testing.TB, f fleet) {
+		nodes := f.trio()
+		pushTag(t, nodes[0], "old")
+		f.settle()
+		idle, reverted := f.image(nodes[0]), f.image(nodes[1])
+		f.halt(nodes[2])
+		push := simManifest("new")
+		push.Envelope.Actor.Method = "socket"
+		mustWrite(t, nodes[0], push)
+		crashed := f.image(nodes[0])
+		f.halt(nodes...)
+		copies := []*testNode{f.start(1, reverted), f.start(2, dataOf(nodes[2]))}
+		for range 30 {
+			mustWrite(t, copies[0], systemCommand(copies[0].id, meta.PauseOutdated("its head is newer", 0)))
+		}
+		f.settle()
+		f.wantRejected(0, crashed, errNewerThanCluster, "stop the node at")
+		f.halt(copies[0])
+		f.settle()
+		f.wantRejected(0, dataOf(nodes[0]), errNewerThanCluster, "cluster recover")
+		f.start(0, idle)
+	})
+}
+
+func TestProvisionalRestoreWaitsForSilentHosts(t *testing.T) {
+	withFleet(t, func(t testing.TB, f fleet) {
+		nodes := f.trio()
+		dir := f.restore(exportState(t, nodes[0]), true)
+		pushTag(t, nodes[0], "new")
+		f.halt(nodes...)
+		started := make(chan error, 1)
+		go func() {
+			var err error
+			nodes[2], err = f.try(2, dir)
+			started <- err
+		}()
+		select {
+		case err := <-started:
+			t.Fatalf("the host did not wait: %v", err)
+		case <-time.After(time.Minute):
+		}
+		nodes[0], nodes[1] = f.start(0, dataOf(nodes[0])), f.start(1, dataOf(nodes[1]))
+		if err := <-started; err != nil {
+			t.Fatal(err)
+		}
+		f.wantOneRegistry("new", nodes...)
+	})
+}
+
 func TestQuorumOfOldCopiesDoesNotRemoveALaterMember(t *testing.T) {
 	withFleet(t, func(t testing.TB, f fleet) {
 		nodes := f.trio()
@@ -350,7 +400,7 @@ func TestOneClusterRemainsAfterAPartition(t *testing.T) {
 				pushTag(t, nodes[0], "old")
 				f.halt(nodes[2])
 				f.isolate(2)
-				restored := f.start(2, f.restore(exportState(t, nodes[0]), true))
+				restored := f.start(2, f.restore(exportState(t, nodes[0]), false))
 				f.wantOneRegistry("old", restored)
 				for i, n := range nodes[:2] { // The restored node becomes the longest running one.
 					f.halt(n)

@@ -135,8 +135,9 @@ func checkSingleCluster(all []Stored) error {
 		}
 	}
 	if len(clusters) > 1 {
-		return fmt.Errorf("open backup: found backups of %d clusters, specify one of %s with --cluster (see `pontoon backup list latest`)",
-			len(clusters), strings.Join(clusters, ", "))
+		return fmt.Errorf("open backup: found backups of %d clusters, specify one of %s, as in "+
+			"`pontoon backup inspect latest --cluster %s`; `pontoon backup list latest` lists their backups",
+			len(clusters), strings.Join(clusters, ", "), clusters[0])
 	}
 	return nil
 }

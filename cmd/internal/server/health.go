@@ -18,7 +18,7 @@ import (
 const storeCheckTimeout = 500 * time.Millisecond
 
 // openHealth creates the health checks behind /readyz and `pontoon status`. Advisory checks do not affect readiness.
-func (r *registry) openHealth(context.Context) (err error) {
+func (r *registry) openHealth(ctx context.Context) (err error) {
 	// The store check is advisory. A store outage affects only layers, and it affects all nodes, so making them unready
 	// would stop manifests and tags as well. Its timeout keeps /readyz faster than a load balancer's timeout, which is 1
 	// s by default in Kubernetes.
@@ -26,6 +26,7 @@ func (r *registry) openHealth(context.Context) (err error) {
 	var c api.HealthConfig
 	if r.isMember() {
 		store.Run = r.storage.CheckPrimaryStore
+		r.node.SetStoreCheck(func() error { return r.storage.CheckSameStore(context.WithoutCancel(ctx)) })
 		c.Node = nodeHealth{r.node, r.pause(), new(atomic.Bool)}
 		c.ServesPulls = func() bool { return r.node.ServesPulls() && r.pause().Expired() == nil }
 		c.Checks = append([]api.Check{store}, r.memberChecks()...)
@@ -48,7 +49,7 @@ func (r *registry) openHealth(context.Context) (err error) {
 // memberChecks returns the checks of the components that a standby lacks.
 func (r *registry) memberChecks() []api.Check {
 	checks := []api.Check{
-		// This check is not advisory: if only this node has the wrong store, the other nodes can serve the layers.
+		// This check is not advisory: if only this node has the wrong store or cannot reach it, the other nodes can serve the layers.
 		{Name: "same-store", Run: r.storage.CheckSameStore},
 		{Name: "stores", Advisory: true, Run: r.storage.Imported.Check},
 		{Name: "state", Advisory: true, Run: r.node.CheckState},

@@ -1364,7 +1364,9 @@ type HealthResponse struct {
 	DiskFree   int64 `protobuf:"varint,7,opt,name=disk_free,json=diskFree,proto3" json:"disk_free,omitempty"`
 	LowOnSpace bool  `protobuf:"varint,8,opt,name=low_on_space,json=lowOnSpace,proto3" json:"low_on_space,omitempty"`
 	// True if the node has asked to leave the cluster, so that it must not be promoted.
-	Leaving       bool `protobuf:"varint,9,opt,name=leaving,proto3" json:"leaving,omitempty"`
+	Leaving bool `protobuf:"varint,9,opt,name=leaving,proto3" json:"leaving,omitempty"`
+	// True if the node is unready because it cannot use the layer store.
+	LacksStore    bool `protobuf:"varint,10,opt,name=lacks_store,json=lacksStore,proto3" json:"lacks_store,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1458,6 +1460,13 @@ func (x *HealthResponse) GetLowOnSpace() bool {
 func (x *HealthResponse) GetLeaving() bool {
 	if x != nil {
 		return x.Leaving
+	}
+	return false
+}
+
+func (x *HealthResponse) GetLacksStore() bool {
+	if x != nil {
+		return x.LacksStore
 	}
 	return false
 }
@@ -2028,7 +2037,7 @@ const file_pontoon_cluster_v1_node_proto_rawDesc = "" +
 	"\tdurations\x18\x01 \x03(\v2+.pontoon.cluster.v1.Absences.DurationsEntryR\tdurations\x1a<\n" +
 	"\x0eDurationsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"\xbe\x02\n" +
+	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"\xdf\x02\n" +
 	"\x0eHealthResponse\x12\x19\n" +
 	"\blast_log\x18\x01 \x01(\x04R\alastLog\x12\"\n" +
 	"\rlast_log_term\x18\x02 \x01(\x04R\vlastLogTerm\x12\x18\n" +
@@ -2039,7 +2048,10 @@ const file_pontoon_cluster_v1_node_proto_rawDesc = "" +
 	"\tdisk_free\x18\a \x01(\x03R\bdiskFree\x12 \n" +
 	"\flow_on_space\x18\b \x01(\bR\n" +
 	"lowOnSpace\x12\x18\n" +
-	"\aleaving\x18\t \x01(\bR\aleaving\"`\n" +
+	"\aleaving\x18\t \x01(\bR\aleaving\x12\x1f\n" +
+	"\vlacks_store\x18\n" +
+	" \x01(\bR\n" +
+	"lacksStore\"`\n" +
 	"\bElection\x12\x12\n" +
 	"\x04term\x18\x01 \x01(\x04R\x04term\x12\x10\n" +
 	"\x03age\x18\x02 \x01(\x03R\x03age\x12\x14\n" +
