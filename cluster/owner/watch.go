@@ -39,6 +39,7 @@ type Watch struct {
 	// needsLeader is true if the store responded to the last check, but the metadata was unavailable, as during an election.
 	needsLeader atomic.Bool
 	rollback    rollbackCheck
+	reach       reachability
 	// switches counts how often the store's path has named another directory, and checkedSwitches is that count for lastResult.
 	switches, checkedSwitches atomic.Uint64
 
@@ -172,7 +173,8 @@ func (w *Watch) Run(ctx context.Context) error {
 			if err == nil {
 				err = w.checkRollback(ctx)
 			}
-			failed = err != nil
+			w.checkReach(ctx, ours)
+			failed = err != nil || w.Reachable() != nil
 			health.Done(ctx, err, time.Now().Add(w.interval()))
 		}
 		wait := w.interval()
@@ -237,6 +239,7 @@ func (w *Watch) Look(ctx context.Context) error {
 		return nil
 	}
 	local, err := w.observe(ctx, nil)
+	w.reach.failed.Store(err != nil)
 	if err != nil {
 		return err
 	}

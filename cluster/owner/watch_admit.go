@@ -1,6 +1,7 @@
 package owner
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -9,9 +10,9 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// Ready is a readiness check. It does not block or contact the store; a different check covers an unresponsive store.
+// Ready is a readiness check. It does not block or contact the store; a different check covers an outage for all nodes.
 func (w *Watch) Ready(context.Context) error {
-	if err := w.Right(); err != nil {
+	if err := cmp.Or(w.Right(), w.Reachable()); err != nil {
 		return err
 	}
 	select {

@@ -97,7 +97,8 @@ func (m *Member) CheckSameStore(ctx context.Context) error {
 	if m.Stores.HasReplica() && m.Identity.Alone() {
 		return nil
 	}
-	if _, found := m.substituteStore(ctx); found && m.Identity.Problem() != "" {
+	unusable := m.Identity.Problem() != "" || m.Identity.Reachable() != nil
+	if _, found := m.substituteStore(ctx); found && unusable {
 		stores, _ := readLocal(ctx, m.node, regionStoresOf) // Another check reports an unreadable state.
 		if stores.Named(m.Regions.Home()) != nil {
 			return nil
