@@ -88,7 +88,7 @@ func (t *txn) confirmContent(c *metav1.ConfirmContent) (*metav1.Result, error) {
 			return nil, noBlob(repository, d)
 		}
 		if !t.needed(repository, d) {
-			t.putGrace(repository, d)
+			t.putGrace(repository, d, true)
 		}
 	}
 	for _, packed := range c.GetManifests() {

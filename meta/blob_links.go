@@ -2,6 +2,7 @@ package meta
 
 import (
 	"bytes"
+	"slices"
 
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
@@ -46,6 +47,25 @@ func (r *rows) linked(repository string, d Digest, clock, grace int64) bool {
 	return (g != nil && clock-g.GetSince() < grace) || r.needed(repository, d)
 }
 
+// pushGrace returns the grace period within which a new manifest may reference a blob. For a pushed blob that is the lifetime of an
+// upload, because the other layers may take that long. The blob is not readable for longer.
+func (r *rows) pushGrace(repository string, d Digest, settings *metav1.Settings) int64 {
+	if r.grace(repository, d).GetPushed() {
+		return max(settings.GetGrace(), settings.GetUploadLifetime())
+	}
+	return settings.GetGrace()
+}
+
+// AwaitsManifest returns the repositories to which a blob was pushed, and where a first manifest may still reference it.
+func (v *View) AwaitsManifest(d Digest) ([]string, error) {
+	repositories, _ := v.graces(d)
+	repositories = slices.DeleteFunc(repositories, func(repository string) bool {
+		row := v.grace(repository, d)
+		return !row.GetPushed() || v.ClusterTime()-row.GetSince() >= v.pushGrace(repository, d, v.settings())
+	})
+	return repositories, v.err
+}
+
 // needed reports whether a manifest of the repository needs the blob.
 func (r *rows) needed(repository string, d Digest) bool {
 	return len(r.users(repository, d, 1)) > 0
@@ -88,7 +108,7 @@ func (t *contents) link(repository string, d Digest, size int64) {
 	if t.needed(repository, d) {
 		t.dropGrace(repository, d)
 	} else {
-		t.putGrace(repository, d)
+		t.putGrace(repository, d, true)
 	}
 	if !linked {
 		t.count(repository, counterDelta{bytes: size})
@@ -109,8 +129,10 @@ func (t *contents) moveLinks(from, to byte, repository string, d Digest) {
 	})
 }
 
-func (t *contents) putGrace(repository string, d Digest) {
-	t.put(blobRepositoryKey(nil, rangeGrace, d, repository), &metav1.Grace{Since: t.clock, Unnamed: t.grace(repository, d).GetUnnamed()})
+func (t *contents) putGrace(repository string, d Digest, pushed bool) {
+	pushed = pushed && t.system.GetVersion() >= version12
+	row := &metav1.Grace{Since: t.clock, Unnamed: t.grace(repository, d).GetUnnamed(), Pushed: pushed}
+	t.put(blobRepositoryKey(nil, rangeGrace, d, repository), row)
 	t.putEmpty(inRepository(nil, rangeGraced, repository, d))
 }
 
@@ -144,7 +166,7 @@ func (t *contents) removeReference(repository string, blob, m Digest, graced boo
 	}
 	switch {
 	case graced:
-		t.putGrace(repository, blob)
+		t.putGrace(repository, blob, false)
 	case t.grace(repository, blob) == nil:
 		t.count(repository, counterDelta{bytes: -row.GetSize()})
 	}

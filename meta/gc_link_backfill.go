@@ -27,7 +27,7 @@ func (r *rows) backfillPending(system *metav1.System, c *metav1.Collection) bool
 // later, is referenced. The others are recorded as absent.
 func (t *contents) linkOptional(repository string, m Digest, blobs []Digest, clock int64) {
 	for _, b := range blobs {
-		if t.blob(b) != nil && t.linked(repository, b, clock, t.settings().GetGrace()) {
+		if t.blob(b) != nil && t.linked(repository, b, clock, t.pushGrace(repository, b, t.settings())) {
 			t.addReference(repository, b, m)
 		} else {
 			t.putEmpty(linkKey(nil, rangeAbsent, b, repository, m))

@@ -135,7 +135,7 @@ func (t *txn) writesCached(repository string) bool {
 func (t *txn) checkReferences(repository string, m manifestRefs) (absent map[Digest]bool, err error) {
 	var missing []Digest
 	for _, d := range m.blobs {
-		if t.liveBlob(repository, d, t.clock, t.settings().GetGrace()) == nil {
+		if t.liveBlob(repository, d, t.clock, t.pushGrace(repository, d, t.settings())) == nil {
 			missing = append(missing, d)
 		}
 	}

@@ -70,9 +70,13 @@ func (r *cycleRun) deleteUntagged(ctx context.Context, found []meta.UntaggedMani
 // runMark marks the blobs that nothing needs for deletion.
 func (r *cycleRun) runMark(ctx context.Context) error {
 	at := r.loadCursor().digest()
+	var pushes activePushes
 	for {
 		found, next, done, visited, err := r.findUnneeded(ctx, at)
 		if err != nil {
+			return err
+		}
+		if found, err = pushes.exclude(ctx, r.Collector, found); err != nil {
 			return err
 		}
 		if err := r.condemn(ctx, found); err != nil {

@@ -119,9 +119,13 @@ func (p *planner) planUntagged(ctx context.Context) error {
 }
 
 func (p *planner) planBlobs(ctx context.Context) error {
+	var pushes activePushes
 	for at, done := meta.Digest(""), false; !done; {
 		found, next, isLast, _, err := p.findUnneeded(ctx, at)
 		if err != nil {
+			return err
+		}
+		if found, err = pushes.exclude(ctx, p.Collector, found); err != nil {
 			return err
 		}
 		for _, b := range found {

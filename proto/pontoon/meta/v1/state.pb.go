@@ -2756,7 +2756,9 @@ type Grace struct {
 	// The cluster time of the last push, mount or confirmation.
 	Since int64 `protobuf:"varint,1,opt,name=since,proto3" json:"since,omitempty"`
 	// The bytes that this blob contributes to Meter.unnamed.
-	Unnamed       int64 `protobuf:"varint,2,opt,name=unnamed,proto3" json:"unnamed,omitempty"`
+	Unnamed int64 `protobuf:"varint,2,opt,name=unnamed,proto3" json:"unnamed,omitempty"`
+	// True if a push started the grace period, and false if a deletion did. Since version 12.
+	Pushed        bool `protobuf:"varint,3,opt,name=pushed,proto3" json:"pushed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2803,6 +2805,13 @@ func (x *Grace) GetUnnamed() int64 {
 		return x.Unnamed
 	}
 	return 0
+}
+
+func (x *Grace) GetPushed() bool {
+	if x != nil {
+		return x.Pushed
+	}
+	return false
 }
 
 // Object is the lifecycle state of one storage key: uploading, live, or marked for deletion (condemned).
@@ -5707,10 +5716,11 @@ const file_pontoon_meta_v1_state_proto_rawDesc = "" +
 	"\x05store\x18\x02 \x01(\tR\x05store\x12\x10\n" +
 	"\x03key\x18\x03 \x01(\tR\x03key\x12\x12\n" +
 	"\x04lost\x18\x04 \x01(\bR\x04lost\x12\x17\n" +
-	"\x06copies\x18\x80\x05 \x03(\x04R\x06copies\"7\n" +
+	"\x06copies\x18\x80\x05 \x03(\x04R\x06copies\"O\n" +
 	"\x05Grace\x12\x14\n" +
 	"\x05since\x18\x01 \x01(\x03R\x05since\x12\x18\n" +
-	"\aunnamed\x18\x02 \x01(\x03R\aunnamed\"\xb6\x01\n" +
+	"\aunnamed\x18\x02 \x01(\x03R\aunnamed\x12\x16\n" +
+	"\x06pushed\x18\x03 \x01(\bR\x06pushed\"\xb6\x01\n" +
 	"\x06Object\x12:\n" +
 	"\tuploading\x18\x01 \x01(\v2\x1a.pontoon.meta.v1.UploadingH\x00R\tuploading\x12+\n" +
 	"\x04live\x18\x02 \x01(\v2\x15.pontoon.meta.v1.LiveH\x00R\x04live\x12:\n" +

@@ -162,7 +162,7 @@ func push(s *Site, p *Prediction, op Op) {
 			s.checkLayer(p, op.Repo, layer, Complete, NotFound)
 		}
 	} else {
-		p.Attempt = func() { s.offerLayers(s.resolve(op.Repo), Images[op.Image].Layers) } // a HEAD by an alias renews gc.grace
+		p.Attempt = func() { s.pushLayers(s.resolve(op.Repo), Images[op.Image].Layers) } // a HEAD by an alias renews gc.grace
 	}
 	p.Commit = func(Result) { s.write(w) }
 }

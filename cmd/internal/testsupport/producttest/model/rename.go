@@ -283,7 +283,7 @@ func (s *Site) move(from, to string) {
 	delete(s.Aliases, to)
 	for _, layer := range layers {
 		old, moved := s.graces[to+" "+layer], s.graces[from+" "+layer]
-		s.graces[to+" "+layer], s.graces[from+" "+layer] = grace{moved.must, max(old.may, moved.may)}, grace{}
+		s.graces[to+" "+layer], s.graces[from+" "+layer] = grace{moved.must, max(old.may, moved.may), old.pushed || moved.pushed}, grace{}
 	}
 	for i, f := range r.History {
 		gained := slices.ContainsFunc(s.policyRules(to, f.Tag), func(rule PolicyRule) bool { return !match(rule.Repos, from) })

@@ -15,7 +15,11 @@ const (
 var layers = []string{"base", "a", "b", "c", "sbom"}
 
 // grace has the times until which a repository must and may have a layer that none of its manifests references.
-type grace struct{ must, may time.Duration }
+type grace struct {
+	must, may time.Duration
+	// pushed is true if the layer awaits its manifest, which may follow after gc.grace.
+	pushed bool
+}
 
 func collectionFeature() Feature {
 	onLayer := func(g *Gen) Op { return Op{Repo: g.repo(), Name: pick(g, layers...)} }
@@ -39,7 +43,9 @@ func collectionFeature() Feature {
 		},
 		Settle: func(s *Site) {
 			for repo, r := range s.Repos {
-				s.offerLayers(repo, layersOf(keys(r.Manifests)))
+				for _, layer := range layersOf(keys(r.Manifests)) {
+					s.graces[repo+" "+layer] = grace{may: s.world.Now + GCGrace + margin}
+				}
 			}
 			s.trackGarbage()
 		},
@@ -61,7 +67,14 @@ func timeFeature() Feature {
 // offerLayers records that a repository may have layers for the next gc.grace.
 func (s *Site) offerLayers(repo string, names []string) {
 	for _, layer := range names {
-		s.graces[repo+" "+layer] = grace{may: s.world.Now + GCGrace + margin}
+		s.graces[repo+" "+layer] = grace{may: s.world.Now + GCGrace + margin, pushed: s.graces[repo+" "+layer].pushed}
+	}
+}
+
+// pushLayers is like offerLayers, for the layers of a push.
+func (s *Site) pushLayers(repo string, names []string) {
+	for _, layer := range names {
+		s.graces[repo+" "+layer] = grace{may: s.world.Now + GCGrace + margin, pushed: true}
 	}
 }
 
@@ -73,6 +86,8 @@ func (s *Site) checkLayer(p *Prediction, repo, layer string, reason Invariant, o
 	}
 	switch g := s.graces[repo+" "+layer]; {
 	case slices.Contains(layersOf(keys(s.repo(repo).Manifests)), layer), !s.passed(g.must):
+	case g.pushed && reason == Complete:
+		p.Tolerate(outcome)
 	case g.may == 0 || s.passed(g.may+s.world.downtime):
 		p.Refuse(reason, outcome)
 	default:
@@ -106,7 +121,7 @@ func upload(s *Site, p *Prediction, op Op) {
 	}
 	p.Commit = func(Result) {
 		s.Repos[op.Repo] = s.repo(op.Repo)
-		s.graces[op.Repo+" "+op.Name] = grace{must: s.world.Now + GCGrace - margin, may: s.world.Now + GCGrace + margin}
+		s.graces[op.Repo+" "+op.Name] = grace{must: s.world.Now + GCGrace - margin, may: s.world.Now + GCGrace + margin, pushed: true}
 	}
 }
 
@@ -147,7 +162,7 @@ func repairLayer(s *Site, p *Prediction, op Op) {
 		p.Expect(Repaired, string(NotFound))
 	}
 	p.Attempt = func() {
-		s.offerLayers(op.Repo, []string{op.Name})
+		s.pushLayers(op.Repo, []string{op.Name})
 		s.garbage.untracked = append(s.garbage.untracked, op.Name) // the driver puts the lost file back
 	}
 }

@@ -31,6 +31,9 @@ func (s *Site) trackGarbage() {
 	for _, layer := range layers {
 		for _, repo := range Repos {
 			g.keptUntil[layer] = max(g.keptUntil[layer], s.graces[repo+" "+layer].may)
+			if s.graces[repo+" "+layer].pushed { // Other uploads keep it, and the model does not track open uploads.
+				g.keptUntil[layer] = s.world.Now + GCGrace + margin
+			}
 		}
 		if g.marked[layer] < g.keptUntil[layer] {
 			delete(g.marked, layer)
