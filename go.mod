@@ -55,7 +55,7 @@ require (
 	github.com/sigstore/sigstore-go v1.3.0 // keyless signatures: logs, timestamps, trusted roots. Hold at v1.3.0: v1.4 requires Go 1.27
 	github.com/sony/gobreaker/v2 v2.4.0 // the circuit breaker for the object store: small, no dependencies, supports two-step calls
 	github.com/spf13/cobra v1.10.2 // the command line: help, completion and POSIX flags
-	github.com/spf13/pflag v1.1.0 // cobra's flags, for flag aliases
+	github.com/spf13/pflag v1.0.10 // cobra's flags, for flag aliases. Hold at v1.0.10: v1.1.0 appends [=true|false] to every switch in the help
 	github.com/spiffe/go-spiffe/v2 v2.8.2 // SPIFFE IDs, bundles and X.509-SVIDs; the version is the one that grpc requires
 	github.com/veraison/go-cose v1.3.0 // Notation signatures: limits the keys in a COSE envelope before Notation's library uses them
 	github.com/yuin/goldmark v1.8.8 // READMEs in the console: CommonMark and tables, without dependencies, with replaceable parsers for our limits
