@@ -44,7 +44,9 @@ func (r *objectReader) load(kind metav1.ObjectKind, first string) map[string]*ad
 		r.loaded[kind] = map[string]map[string]*adminv1.Object{}
 	}
 	loads := r.loaded[kind]
-	if loads[first] == nil && (loads[""] != nil || len(loads) >= maxPartialLoads) {
+	// A project is one lookup, and a registry can have more projects than a request.
+	manyLoads := len(loads) >= maxPartialLoads && kind != metav1.ObjectKind_OBJECT_KIND_PROJECT
+	if loads[first] == nil && (loads[""] != nil || manyLoads) {
 		first = ""
 	}
 	if loads[first] != nil {

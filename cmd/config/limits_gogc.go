@@ -44,7 +44,7 @@ func (b budget) tuneCollector(getenv func(string) string) (release func()) {
 	reserved, previous := newBallast(b.ballast), debug.SetGCPercent(gcPercent)
 	ctx, cancel := context.WithCancel(context.Background())
 	var wg sync.WaitGroup
-	wg.Go(func() { releaseWhenIdle(ctx, readHeapUsage, releaseUnusedMemory) })
+	wg.Go(func() { releaseWhenIdle(ctx, readHeapUsage, blockcache.Trim, releaseUnusedMemory) })
 	return func() {
 		cancel()
 		wg.Wait()
@@ -81,17 +81,16 @@ func readHeapUsage() heapUsage {
 	return heapUsage{allocated: s[0].Value.Uint64(), held: s[1].Value.Uint64() - s[2].Value.Uint64()}
 }
 
-// releaseUnusedMemory frees large block caches and garbage. It collects twice, because a buffer in a sync.Pool survives
+// releaseUnusedMemory frees garbage. It collects twice, because a buffer in a sync.Pool survives
 // the first collection.
 func releaseUnusedMemory() {
-	blockcache.Trim(time.Now())
 	runtime.GC()
 	debug.FreeOSMemory()
 }
 
-// releaseWhenIdle calls release whenever the node is idle and its memory has grown, until ctx is done. On its own, the
-// runtime keeps enough memory to reach the next collection, however long that takes.
-func releaseWhenIdle(ctx context.Context, read func() heapUsage, release func()) {
+// releaseWhenIdle calls release whenever the node is idle, and trim empties a cache or the memory has grown, until ctx is done.
+// On its own, the runtime keeps enough memory to reach the next collection, however long that takes.
+func releaseWhenIdle(ctx context.Context, read func() heapUsage, trim func(time.Time) bool, release func()) {
 	ticker := time.NewTicker(idleInterval)
 	defer ticker.Stop()
 	last := read()
@@ -103,7 +102,9 @@ func releaseWhenIdle(ctx context.Context, read func() heapUsage, release func())
 		}
 		now := read()
 		baseline = min(baseline, now.held)
-		if now.allocated-last.allocated < idleAllocation && now.held >= baseline+minRelease {
+		idle := now.allocated-last.allocated < idleAllocation
+		trimmed := idle && trim(time.Now())
+		if trimmed || (idle && now.held >= baseline+minRelease) {
 			release()
 			baseline = read().held
 		}

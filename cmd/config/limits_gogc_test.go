@@ -15,6 +15,8 @@ import (
 
 func TestOnlyAnIdleNodeThatHasGrownReleasesMemory(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
+		const withoutCache = 10 // the live MiB of the steps in which a cache can be trimmed
+
 		var mu sync.Mutex // guards usage, live and released
 		usage, live, released := heapUsage{held: 20 << 20}, uint64(0), false
 		ctx, stop := context.WithCancel(t.Context())
@@ -23,6 +25,10 @@ func TestOnlyAnIdleNodeThatHasGrownReleasesMemory(t *testing.T) {
 			mu.Lock()
 			defer mu.Unlock()
 			return usage
+		}, func(time.Time) bool {
+			mu.Lock()
+			defer mu.Unlock()
+			return live == withoutCache<<20
 		}, func() {
 			mu.Lock()
 			defer mu.Unlock()
@@ -41,6 +47,8 @@ func TestOnlyAnIdleNodeThatHasGrownReleasesMemory(t *testing.T) {
 			{"idle with accumulated garbage", 2, 62, 50, true},
 			{"idle with emptied caches", 2, 20, 20, false},
 			{"idle with garbage again", 2, 32, 20, true},
+			{"busy when a trim is due", 500, 20, withoutCache, false},
+			{"idle when a trim is due", 2, 20, withoutCache, true},
 		} {
 			mu.Lock()
 			usage, live, released = heapUsage{usage.allocated + step.allocated<<20, step.held << 20}, step.live<<20, false

@@ -41,7 +41,8 @@ func Open(dir string, o *pebble.Options) (db *pebble.DB, unregister func(), err 
 }
 
 // Trim empties each cache that holds more than 4 MiB, at most once in ten minutes. The caches keep their capacity.
-func Trim(now time.Time) {
+// It reports whether it has emptied a cache.
+func Trim(now time.Time) (emptied bool) {
 	mu.Lock()
 	defer mu.Unlock()
 	for cache, trimmed := range caches {
@@ -49,6 +50,8 @@ func Trim(now time.Time) {
 			caches[cache] = now
 			release := cache.Reserve(int(cache.MaxSize())) // evicts all blocks
 			release()
+			emptied = true
 		}
 	}
+	return emptied
 }

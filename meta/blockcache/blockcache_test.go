@@ -43,8 +43,8 @@ func TestTrimEmptiesOnlyLargeCachesAndKeepsTheirCapacity(t *testing.T) {
 		if cached := db.Metrics().BlockCache.Size; cached < count*rowSize {
 			t.Errorf("%d rows were read, and only %d bytes are cached", count, cached)
 		}
-		Trim(now.Add(step.after))
-		if cached := db.Metrics().BlockCache.Size; (cached == 0) != step.emptied {
+		emptied := Trim(now.Add(step.after))
+		if cached := db.Metrics().BlockCache.Size; (cached == 0) != step.emptied || emptied != step.emptied {
 			t.Errorf("%d of %d rows were read, and Trim kept %d bytes", count, rows, cached)
 		}
 	}

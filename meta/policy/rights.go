@@ -24,6 +24,8 @@ type Rights struct {
 	grants  []Access
 	// skipsPublic omits the rules that make projects public. See forVerb.
 	skipsPublic bool
+	// withoutProjects omits the roles in projects.
+	withoutProjects bool
 }
 
 // DeniedError reports that the caller is not authorized, and why.
@@ -92,7 +94,7 @@ func (r Rights) Rules(repository string) iter.Seq[*metav1.Rule] {
 
 // storedRules is like Rules, but ignores the AnonymousLimit.
 func (r Rights) storedRules(repository string, yield func(*metav1.Rule) bool) {
-	if !r.projectRules(repository, yield) {
+	if !r.withoutProjects && !r.projectRules(repository, yield) {
 		return
 	}
 	callerRules, byProject := 0, [...][]scopedRule{r.rules.byProject[project(repository)], r.rules.byProject[Everything]}
@@ -174,6 +176,13 @@ func (r Rights) Allows(verb Verb, repositories ...string) bool {
 // Judge authorizes an access like Grant, but returns nil or a *DeniedError that names the closest matching rule. The
 // error reveals only the caller's own rules.
 func (r Rights) Judge(a Access, tag string) error {
+	if a.Repository == "" { // the caller may have a lesser role in thousands of projects
+		global := r
+		global.withoutProjects = true
+		if _, ok := global.Grant(a, tag); ok {
+			return nil
+		}
+	}
 	if _, ok := r.Grant(a, tag); ok {
 		return nil
 	}
