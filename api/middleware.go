@@ -71,7 +71,6 @@ func (s *Server) wrapBody(res *response, r *http.Request) {
 	}
 	res.body = &requestBody{ReadCloser: r.Body, ctl: res.ctl, state: res.state, idleTimeout: res.idleTimeout}
 	if res.state.route.isLongRunning() {
-		res.body.ReadCloser = coalescedBody(r)
 		res.body.wait = clientWait{tracker: s.stalls, abort: func() { _ = res.ctl.SetReadDeadline(expiredDeadline()) }}
 	} else {
 		res.body.deadline = res.state.begin.Add(s.cfg.RequestTimeout)

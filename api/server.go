@@ -167,7 +167,7 @@ func (s *Server) registryServer(base context.Context) *http.Server {
 	protocols.SetUnencryptedHTTP2(s.cfg.H2C)
 	return &http.Server{
 		Handler:           s,
-		ConnContext:       withConn,
+		ConnContext:       withTrustedConn,
 		BaseContext:       func(net.Listener) context.Context { return base },
 		ReadHeaderTimeout: s.cfg.HeaderTimeout,
 		IdleTimeout:       s.cfg.IdleTimeout,

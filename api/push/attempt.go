@@ -185,14 +185,12 @@ func (a *Attempt) Receive(ctx context.Context, in io.Reader) error {
 	buffer := a.buffers.Get().(*[]byte)
 	defer a.buffers.Put(buffer)
 	for {
-		// Reads end at multiples of the buffer's size, so that the kernel can cache a file's writes in large pages.
-		p := (*buffer)[a.offset%int64(len(*buffer)):]
-		n, err := in.Read(p)
+		n, err := in.Read(*buffer)
 		if a.end >= 0 && int64(n) > a.end-a.offset {
 			return invalid(metav1.Noun_NOUN_SIZE, "blob: expected %d bytes, got more", a.end)
 		}
 		if n > 0 {
-			if werr := a.write(ctx, p[:n]); werr != nil {
+			if werr := a.write(ctx, (*buffer)[:n]); werr != nil {
 				return werr
 			}
 			a.cfg.Metrics.Received(int64(n))

@@ -8,24 +8,21 @@ import (
 )
 
 const (
-	// lowWater is how many bytes of a large body the kernel collects before it wakes the reader.
+	// lowWater is how many bytes of a large response the kernel collects before it wakes the reader.
 	lowWater = 512 << 10
-	// coalesceTimeout is how long a read may wait for that many bytes. The rest of the body is then read as it arrives.
+	// coalesceTimeout is how long a read may wait for that many bytes. The rest of the response is then read as it arrives.
 	coalesceTimeout = 100 * time.Millisecond
 )
 
-// Coalesce returns a reader of an HTTP/1.1 body of length bytes that arrives on conn. The reader is woken less often, which saves
-// CPU time if the peer sends small packets. A slow body is delayed by at most 100 ms, once. Outside Linux, it has no effect.
+// Coalesce returns a reader of an HTTP/1.1 response body of length bytes that arrives on conn. The reader is woken less often, which saves
+// CPU time if the server sends small packets. A slow response is delayed by at most 100 ms, once. Outside Linux, it has no effect.
 func Coalesce(body io.ReadCloser, length int64, conn net.Conn) io.ReadCloser {
 	raw := rawConn(conn)
 	if raw == nil || length < 4*lowWater {
 		return body
 	}
-	c := &coalescedBody{body: body, left: length, begin: sync.OnceFunc(func() { setLowWater(raw, lowWater) })}
-	c.restore = sync.OnceFunc(func() {
-		c.begin() // so that a later Read cannot raise the mark
-		setLowWater(raw, 1)
-	})
+	setLowWater(raw, lowWater)
+	c := &coalescedBody{body: body, left: length, restore: sync.OnceFunc(func() { setLowWater(raw, 1) })}
 	c.timer = time.AfterFunc(coalesceTimeout, c.restore)
 	c.timer.Stop()
 	return c
@@ -34,23 +31,20 @@ func Coalesce(body io.ReadCloser, length int64, conn net.Conn) io.ReadCloser {
 type coalescedBody struct {
 	body io.ReadCloser
 	left int64
-	// begin runs at the first Read, because it enlarges the socket's buffer, which a request that waits for admission does not need.
-	begin func()
 	// restore ends the coalescing. It must run before the body ends, because the connection is then reused.
 	restore func()
 	timer   *time.Timer
 }
 
 func (c *coalescedBody) Read(p []byte) (int, error) {
-	c.begin()
 	p = p[:min(len(p), 2*lowWater)]
+	if c.left <= 2*lowWater { // the margin covers the buffers of TLS and net/http
+		c.restore()
+	}
 	c.timer.Reset(coalesceTimeout)
 	defer c.timer.Stop()
 	n, err := c.body.Read(p)
 	c.left -= int64(n)
-	if c.left <= 2*lowWater { // the margin covers the buffers of TLS and net/http
-		c.restore()
-	}
 	return n, err
 }
 

@@ -40,8 +40,6 @@ func TestCoalescingEndsBeforeItCanBlockAConnection(t *testing.T) {
 			Coalesce(client, lowWater, client)
 			check(1)
 			body := Coalesce(io.NopCloser(client), length, client)
-			check(1)
-			body.Read(nil)
 			check(lowWater)
 			if err := use(body, server); err != nil {
 				t.Error(err)
