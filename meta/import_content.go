@@ -159,6 +159,12 @@ func (s Seen) Repositories(after string, n int) (names []string, err error) {
 	return names, s.v.err
 }
 
+// Tag returns a tag that was found in a repository, or nil.
+func (s Seen) Tag(repository, tag string) (*metav1.SeenTag, error) {
+	row := s.v.seenTag(s.store, repository, tag)
+	return row, s.v.err
+}
+
 // In returns all manifests and tags that were found in a repository. The results may outlive the View.
 func (s Seen) In(repository string) (manifests map[Digest]bool, tags map[string]*metav1.SeenTag, err error) {
 	manifests, tags = map[Digest]bool{}, map[string]*metav1.SeenTag{}

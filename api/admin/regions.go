@@ -57,6 +57,7 @@ type regionService struct {
 // regionState holds the replicated rows of the stores, and this node's report on them.
 type regionState struct {
 	rows   meta.RegionStores
+	nodes  []*metav1.Node
 	report *adminv1.ListRegionsResponse
 	// Only preview sets these: the imported stores inside the region's store, and whether that store can be read.
 	imported []string
@@ -80,6 +81,10 @@ func (s regionState) store(region string) *adminv1.RegionStore {
 // read authorizes the caller and returns the current state. It also evaluates the given commands, without applying them.
 func (s regionService) read(ctx context.Context, try ...*metav1.Command) (state regionState, err error) {
 	err = viewAsCaller(ctx, s.ledger, policy.Everything, func(v callerView) (err error) {
+		state.nodes, err = v.Nodes()
+		if err != nil {
+			return err
+		}
 		system, err := v.System()
 		state.rows, state.version = v.RegionStores(), system.GetVersion()
 		if err == nil && len(try) > 0 {
@@ -211,9 +216,9 @@ func (s regionService) removeLast(
 	ctx context.Context, state regionState, req *adminv1.RemoveRegionRequest,
 ) (_ *adminv1.RemoveRegionResponse, err error) {
 	region := req.GetRegion()
-	hasOtherNodes := func(other *adminv1.RegionStore) bool { return other.GetRegion() != region && len(other.GetNodes()) > 0 }
+	inOtherRegion := func(n *metav1.Node) bool { return n.GetRegion() != "" && !strings.EqualFold(n.GetRegion(), region) }
 	switch {
-	case slices.ContainsFunc(state.report.GetStores(), hasOtherNodes): // They would use their outdated stores again.
+	case slices.ContainsFunc(state.nodes, inOtherRegion): // They would use their outdated stores again.
 		err = regionConflict("region %s has the last store, but other regions still have nodes: remove them from the cluster first", region)
 	case !req.GetForce():
 		err = field.See(regionConflict("region %s has the last store: removing the region turns regional stores off", region), "force")

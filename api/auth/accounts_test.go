@@ -116,3 +116,16 @@ func TestAdditionalNameIsNoRename(t *testing.T) {
 		d.wantPull(as("abe", "d"), "yes user:dan")
 	})
 }
+
+func TestNoRoleIsReservedWhileMostUsersAreMissing(t *testing.T) {
+	withProviders(t, func(d *testNode, l *ledger, w *fakeProviders) {
+		d.bearer(as("carla", "c"))
+		d.bearer(as("fay", "f"))
+		l.do(roleOfDan)
+		dan := w.people["dan"]
+		w.people = map[string]Person{"dan": {"dan", "namesake", nil}}
+		d.expect(d.recheck(d.t.Context()), "configuration error")
+		w.people["dan"] = dan
+		d.wantPull(as("dan", "d"), "yes")
+	})
+}

@@ -111,6 +111,9 @@ func (a *Authenticator) recheck(ctx context.Context) (err error) {
 			err = cmp.Or(err, proposeErr)
 		}
 	}
+	if len(a.directory.held) > 0 { // A wrong base would reserve the roles for namesakes.
+		return err
+	}
 	return cmp.Or(err, a.reserveNamedUsers(ctx))
 }
 
@@ -133,9 +136,12 @@ func (a *Authenticator) reserveNamedUsers(ctx context.Context) error {
 	for _, subject := range subjects {
 		health.Progress(ctx)
 		p, err := a.cfg.Elsewhere.Directory.Lookup(ctx, strings.TrimPrefix(subject, policy.KindUser))
+		if errors.Is(err, ErrUnavailable) {
+			return nil // the directory's own health check reports an outage
+		}
 		note := &metav1.NoteAccount{Subject: subject, Account: accountOf(policy.SourceLDAP, p)}
 		if err != nil || policy.KindUser+p.Name != subject || a.checkAccount(p.Name, note.GetAccount()) != nil {
-			continue // the directory's own health check reports an outage
+			continue
 		}
 		command, holder := &metav1.Command{Kind: &metav1.Command_NoteAccount{NoteAccount: note}}, ""
 		rejection := a.viewLocal(func(v *meta.View) error {

@@ -130,9 +130,10 @@ func (a *faultNode) collect(context.Context) error {
 	return err
 }
 
-// garbage pushes an unreferenced blob and runs garbage collection.
+// garbage pushes an unreferenced blob and runs garbage collection. Another push to its repository would keep the blob.
 func (a *faultNode) garbage(ctx context.Context) error {
-	if err := a.push(ctx); err != nil {
+	repository := fmt.Sprint("chaos/garbage", a.count.Add(1))
+	if err := a.registry().PushBlob(ctx, repository, a.content(1000)); err != nil {
 		return err
 	}
 	return a.collect(ctx)

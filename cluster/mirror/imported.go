@@ -32,11 +32,11 @@ func (p *pair) isOutdatedImport(ctx context.Context, r route, tag string, from, 
 func harborsWith(v *meta.View, repository, tag string) (remotes []string, _ error) {
 	stores, err := v.AdoptedStores()
 	for _, store := range stores {
-		_, tags, err := v.Seen(store.Name).In(repository)
+		seen, err := v.Seen(store.Name).Tag(repository, tag)
 		if err != nil {
 			return nil, err
 		}
-		if name := tags[tag].GetHarbor(); name != "" {
+		if name := seen.GetHarbor(); name != "" {
 			remotes = append(remotes, name)
 		}
 	}

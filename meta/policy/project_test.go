@@ -62,3 +62,22 @@ func BenchmarkProjects(b *testing.B) {
 		})
 	}
 }
+
+// BenchmarkAdminOfAny measures the check that precedes each step of an apply, for an admin who is also a member of every project.
+func BenchmarkAdminOfAny(b *testing.B) {
+	admins := &metav1.Rule{Name: "admins", Who: []string{"user:lead"}, Role: "admin", Repositories: []string{"team/**"}}
+	for _, n := range []int{500, 5000} {
+		rows := manyProjects(n)
+		for _, row := range rows {
+			row.Members[0].Subject = Everybody
+		}
+		rights := Compile(&metav1.Policy{Rules: []*metav1.Rule{admins}}).WithProjects(rows).For(Identity{Subject: "user:lead"}, nil)
+		b.Run(fmt.Sprint(n), func(b *testing.B) {
+			for b.Loop() {
+				if err := rights.Judge(Access{Verb: Administer}, ""); err != nil {
+					b.Fatal(err)
+				}
+			}
+		})
+	}
+}

@@ -181,11 +181,13 @@ func (a *app) releaseGrant(ctx context.Context, opts lockOptions, token uint64) 
 	ctx, cancel := context.WithTimeout(ctx, min(opts.ttl, max(opts.wait, lockReleaseTimeout)))
 	defer cancel()
 	req := &adminv1.ReleaseLockRequest{Name: opts.name, Token: token}
-	for retried := false; ; retried = true {
+	sent := false
+	for {
 		_, err := call(context.WithoutCancel(ctx), a, lockService, lockClient.ReleaseLock, req)
-		if err == nil || (retried && connect.CodeOf(err) == connect.CodeAborted) { // An earlier attempt may have succeeded.
+		if err == nil || (sent && connect.CodeOf(err) == connect.CodeAborted) { // An earlier attempt may have succeeded.
 			return nil
 		}
+		sent = sent || !isDialError(err)
 		if !mayBeRestarting(err) || !pace.Sleep(ctx, lockPollInterval) {
 			return err
 		}
