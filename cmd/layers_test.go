@@ -68,7 +68,7 @@ var allowedImports = map[string][]string{
 	"api/words":                          {"meta/units", "proto/*"},
 	"api/anatomy":                        {"meta", "proto/*", "meta/units"},
 	"api/admin":                          {"api/words", "api/internal/budget", "api/suggest", "api/anatomy", "api/await", "api/push", "api/redact", "meta", "meta/pkgquery", "meta/policy", "meta/retention", "meta/units", "blobs", "proto/*"},
-	"api/console":                        {"api/internal/budget", "api/admin", "api/auth", "api/suggest", "api/words", "meta", "meta/policy", "meta/units", "proto/*", "meta/retention"},
+	"api/console":                        {"api/internal/budget", "api/admin", "api/auth", "api/suggest", "api/words", "meta", "meta/pkgquery", "meta/policy", "meta/units", "proto/*", "meta/retention"},
 	"api/oidc":                           {"api/auth", "api/reread", "api/keyset", "meta/policy"},
 	"api/tokenserver":                    {"api/auth", "api/reread", "api/keyset", "meta/policy"},
 	"api":                                {"api/*", "meta", "meta/policy", "blobs", "proto/*", "meta/units"},

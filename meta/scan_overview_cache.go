@@ -235,7 +235,7 @@ func (s summarizer) readResults(r *repositorySummary, d Digest, m *manifestSumma
 		}
 	}
 	switch {
-	case isScanned(results):
+	case lastScansSucceeded(results):
 		m.state = summaryScanned
 	case len(s.v.manifest(r.name, d).GetChildren()) == 0 && s.v.natureIn(r.name, d).runnable():
 		m.state = summaryUnscanned

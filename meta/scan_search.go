@@ -39,7 +39,7 @@ type ImageQuery struct {
 	Aliases PackageAliases
 	// Severity is the lowest severity that matches.
 	Severity metav1.Severity
-	// Unscanned selects the images without a completed scan instead.
+	// Unscanned selects the images without a completed scan, or whose last scan failed, instead.
 	Unscanned bool
 	// Fixable and PulledSince are as in OverviewQuery.
 	Fixable     bool
@@ -251,7 +251,13 @@ func (s *imageSearch) isUnscanned(repository string, d Digest) bool {
 	for _, scanner := range s.scannersOf(repository) {
 		results = append(results, scanResult{report: s.v.effectiveReport(d, scanner)})
 	}
-	return !isScanned(results) && s.v.natureIn(repository, d).runnable()
+	return !lastScansSucceeded(results) && s.v.natureIn(repository, d).runnable()
+}
+
+// lastScansSucceeded is like isScanned, but returns false after a failed rescan, because the earlier report lacks newer vulnerabilities.
+func lastScansSucceeded(results []scanResult) bool {
+	hasFailed := func(r scanResult) bool { return r.report.GetOutcome() == metav1.ScanOutcome_SCAN_OUTCOME_FAILED }
+	return isScanned(results) && !slices.ContainsFunc(results, hasFailed)
 }
 
 func (s *imageSearch) addMatches(image *FoundImage) {

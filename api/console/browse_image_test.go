@@ -177,7 +177,8 @@ func TestVulnerabilitiesAreMergedSearchedAndPaged(t *testing.T) {
 
 	s.get(shopApp.URL()).has("1 Critical +50 more")
 	p := s.get(shopApp.ImageURL("v1"))
-	p.has("the policy denies pulls")
+	p.has("the policy denies pulls", "push permission")
+	s.get(securityPath+"?show=violations").has("Pulls blocked", "push permission")
 	p = s.click(p, "Signatures and vulnerabilities")
 	p.has("51 vulnerabilities", `"><script>`, "No fix linux/amd64 linux/arm64", "3.1 linux/arm64", "Not passed", "Rebuild the image")
 	if rows := p.rowNames(); len(rows) < 2 || rows[1] != "CVE-2" || p.linkOf("CVE-2") != "https://cve.example/2" {

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/pkgquery"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
@@ -145,7 +146,11 @@ func (c *Console) verdict(v *visit) error {
 			Selected: name == v.query("severity"),
 		})
 	}
-	all := page.findings(strings.ToLower(v.query("q")))
+	matches, err := c.findingFilter(v, page.Head)
+	if err != nil {
+		return err
+	}
+	all := page.findings(matches)
 	page.Matching, page.Filtered = len(all), v.query("q") != "" || v.query("severity") != ""
 	page.Vulnerabilities, page.Pager = pageOf(v, all)
 	for _, r := range page.GetReports() {
@@ -154,15 +159,41 @@ func (c *Console) verdict(v *visit) error {
 	return v.render("browse_security", page)
 }
 
-// findings returns the vulnerabilities whose ID or package contains search, most severe first.
-func (p verdictPage) findings(search string) (rows []*findingRow) {
+// findingFilter returns a filter for the vulnerabilities whose ID or package contains the search text, or whose package a search
+// for that text finds.
+func (c *Console) findingFilter(v *visit, image imageHead) (func(*adminv1.Vulnerability) bool, error) {
+	text := strings.ToLower(v.query("q"))
+	contains := func(f *adminv1.Vulnerability) bool {
+		return strings.Contains(strings.ToLower(f.GetId()+"\n"+f.GetPackage()), text)
+	}
+	q, err := pkgquery.ParseVulnerability(text)
+	if isPackage := err == nil && q != nil; !isPackage {
+		return contains, nil
+	}
+	listed := map[string]bool{} // only package lists name source packages
+	err = eachPage(func(token string) (string, error) {
+		res, err := invoke(v, c.api.Package.ListPackages, &adminv1.ListPackagesRequest{
+			Repository: image.Repository.Name(), Reference: image.Digest, Search: text, PageSize: exportRows, PageToken: token,
+		})
+		for _, p := range res.GetPackages() {
+			listed[p.GetName()] = true
+		}
+		return res.GetNextPageToken(), err
+	})
+	return func(f *adminv1.Vulnerability) bool {
+		return contains(f) || listed[f.GetPackage()] || q.Matches(pkgquery.Package{Name: f.GetPackage(), Version: f.GetVersion()})
+	}, err
+}
+
+// findings returns the matching vulnerabilities, most severe first.
+func (p verdictPage) findings(matches func(*adminv1.Vulnerability) bool) (rows []*findingRow) {
 	seen, descriptions := map[[7]string]*findingRow{}, map[string]string{}
 	for _, report := range p.GetReports() {
 		platform := p.PlatformName(report.GetPlatform())
 		for _, f := range report.GetFindings() {
 			f.Description = cmp.Or(f.GetDescription(), descriptions[f.GetId()]) // the API sends it once
 			descriptions[f.GetId()] = f.GetDescription()
-			if !strings.Contains(strings.ToLower(f.GetId()+"\n"+f.GetPackage()), search) {
+			if !matches(f) {
 				continue
 			}
 			key := [7]string{

@@ -119,6 +119,11 @@ func TestFormKeepsInputExceptSecretsAndDetectsChanges(t *testing.T) {
 	if p.has("Choose a duration"); strings.Contains(p.body, "hunter2") || p.form("save").values.Encode() != f.values.Encode() {
 		t.Errorf("got %v, expected %v", p.form("save").values, f.values)
 	}
+	p.has("Enter this value again")
+	if required := `autocomplete="new-password" required`; !strings.Contains(p.body, required) || strings.Contains(first.body, required) {
+		t.Error("the secret must be required only after its value was discarded")
+	}
+	d.submit(first.form("save-preview")).lacks("Enter this value again")
 	d.submit(first.form("save-preview")).has("would save initial")
 	d.post(first.url, url.Values{formIDField: {"other"}}).wantStatus(http.StatusConflict)
 	state = "2"

@@ -58,8 +58,12 @@ func (c *Console) packageSearchPage(v *visit, _ place) (*page, error) {
 		list.Empty = "security.none.searched"
 	}
 	export := action{Key: "security.export", ID: "export", Href: linkWith(packageExportPath, v.r.URL.Query(), []string{"page", ""})}
-	unlisted := when(coverage.GetUnlisted() > 0 && !req.GetUnlisted(),
-		anchor(link(packageSearchPath, "unlisted", "1", "project", req.GetProject()), tr("packages.show_unlisted")))
+	label := "packages.show_unlisted"
+	if coverage.GetUnlisted() == 0 {
+		label = "packages.show_partial"
+	}
+	unlisted := when(coverage.GetUnlisted()+coverage.GetPartial() > 0 && !req.GetUnlisted(),
+		anchor(link(packageSearchPath, "unlisted", "1", "project", req.GetProject()), tr(label)))
 	p.Body = append(p.Body, packageCoverage(v, coverage).note(english(coverage.GetProblem()), unlisted),
 		section{Title: tr(list.Key), Actions: []action{export}, Body: []element{list}})
 	return p, nil
@@ -123,6 +127,6 @@ func writePackageImage(v *visit, row csvRow, image *adminv1.PackageImage) {
 	case image.GetMore():
 		row(imageRecord(image, packageRecord(nil, v.text("packages.more"))...)...)
 	case len(image.GetPackages()) == 0:
-		row(imageRecord(image, packageRecord(nil, v.text("packages.none.list"))...)...)
+		row(imageRecord(image, packageRecord(nil, v.text("packages.incomplete"))...)...)
 	}
 }

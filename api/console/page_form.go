@@ -41,6 +41,9 @@ type formField struct {
 	Name, Key, Value string
 	Kind             string
 	Required         bool
+	// Discarded marks an optional secretField whose submitted value was not saved. The browser then requires the field,
+	// because an empty field would keep the old secret.
+	Discarded bool
 	// Choices are the values of a select. The translation key of each is ChoiceKey followed by the value, or by "any" for
 	// the empty value. Without a ChoiceKey, the values are shown as they are.
 	Choices   []string
@@ -68,6 +71,7 @@ func (fields formFields) HasValues() bool {
 func (fields formFields) fill(form url.Values) formFields {
 	for i, f := range fields {
 		fields[i].Value = strings.Join(form[f.Name], " ")
+		fields[i].Discarded = f.Kind == secretField && !f.Required && fields[i].Value != ""
 	}
 	return fields
 }

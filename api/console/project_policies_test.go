@@ -65,7 +65,8 @@ func TestProjectAdminManagesSignersAndRules(t *testing.T) {
 
 	rule := d.get(shopPolicies + "/signature-rule")
 	d.submit(rule.form("save-signature-rule-preview", "name", "signed", "tags", "v*", "deny_pulls", "on")).
-		has("Existing tags that match: 2. Tags that would be in violation: 2.", "could no longer be pulled", "newly DENIED: 2", "shop/app:v2")
+		has("Existing tags that match: 2. Tags that would be in violation: 2.", "could no longer be pulled", "can still pull",
+			"newly DENIED: 2", "shop/app:v2")
 	if len(d.shopPolicy().GetRequirements()) > 0 {
 		t.Error("the preview has saved the rule")
 	}

@@ -69,3 +69,30 @@ func TestTheVulnerabilitySearchUnderstandsOrRejectsItsText(t *testing.T) {
 		find(text).wantStatus(http.StatusBadRequest)
 	}
 }
+
+func TestAFailedRescanDoesNotCountAsSearched(t *testing.T) {
+	d := newActionFixture(t)
+	image := d.plain("shop/app", "a")
+	d.scanned("shop/app", image, log4Shell)
+	d.command(&metav1.Command{Kind: &metav1.Command_PutReport{PutReport: &metav1.PutReport{
+		Repository: "shop/app", Digest: packedDigest(image).Bytes(), Scanner: "trivy",
+		Report: &metav1.Report{Outcome: metav1.ScanOutcome_SCAN_OUTCOME_FAILED},
+	}}})
+	d.get(securityPath + "?q=CVE-2027-1111").has("Images searched: 0 of 1. Not scanned: 1.")
+	d.get(securityPath + "?show=unscanned").has("The scan failed")
+	d.get(securityPath + "?q=CVE-2021-44228").lists("shop/app")
+	d.scanned("shop/app", image)
+	d.get(securityPath + "?q=CVE-2027-1111").has("Images searched: 1 of 1.")
+}
+
+func TestTheVulnerabilitiesOfAnImageAreFilteredAsInTheSearch(t *testing.T) {
+	s := newImageFixture(t)
+	const low = metav1.Severity_SEVERITY_LOW
+	s.scanned("shop/app", s.plain("shop/app", "a", "v1"),
+		vulnerable("CVE-1", "libssl3", low), vulnerable("CVE-2", onlyPackage[0].GetName(), low), vulnerable("CVE-3", "xz", low))
+	for _, text := range []string{"libssl*", "libssl@1.0"} {
+		p := s.get(shopApp.SecurityURL("v1") + "&q=" + text)
+		p.has("CVE-1", "CVE-2") // unfinishedIndex returns onlyPackage for every text
+		p.lacks("CVE-3")
+	}
+}

@@ -140,7 +140,7 @@ func violationTable(tags []*adminv1.TagVerdict) *table {
 		var rules stacked
 		for _, r := range tag.GetRulings() {
 			if r.GetStanding() == "unmet" {
-				blocked := when(r.GetRefusesPulls(), badge(bad, tr("security.blocked")))
+				blocked := when(r.GetRefusesPulls(), group{badge(bad, tr("security.blocked")), hint(tr("security.blocked_except"))})
 				rules = append(rules, group{
 					plain(r.GetRule()),
 					muted(tr("look.rule_kind." + r.GetKind())),

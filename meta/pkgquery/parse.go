@@ -106,8 +106,34 @@ func (p *parser) addName(text string) error {
 		for _, word := range words {
 			require(append(enclosingModules(name), termWord+word)...)
 		}
+		if p.AnyGroup == nil && !strings.Contains(name, "*") {
+			p.AnyGroup = similarNames(words)
+		}
 	}
 	return p.addVersion(version)
+}
+
+// packagingWords are the words that advisories and distributions add to the name of a product, as in Next.js and xz-utils.
+var packagingWords = []string{"bin", "common", "dev", "devel", "java", "js", "lib", "libs", "tools", "utils"}
+
+// similarNames returns the clauses for a name without its packagingWords, the prefix lib and final digits. It returns nil if the
+// name has none of them.
+func similarNames(words []string) (clauses []Clause) {
+	var stems []string
+	for _, word := range words {
+		if slices.Contains(packagingWords, word) {
+			continue
+		}
+		if stem := strings.TrimPrefix(withoutDigits(word), "lib"); len(stem) > 1 {
+			word = stem
+		}
+		stems = append(stems, word)
+		clauses = append(clauses, anyOf(termWord+word))
+	}
+	if slices.Equal(stems, words) {
+		return nil
+	}
+	return clauses
 }
 
 // withoutGroup sets AnyGroup, and returns the patterns for a package whose group is unknown.

@@ -21,7 +21,8 @@ import (
 // Query selects the packages that match all of its clauses.
 type Query struct {
 	Clauses []Clause
-	// AnyGroup is like Clauses, but ignores the Maven group or the distribution. It is nil if the query names neither.
+	// AnyGroup is like Clauses, but ignores the Maven group or the distribution. If the query names neither, it selects
+	// similar names, such as expat for libexpat1, or is nil.
 	AnyGroup []Clause
 	// HasVersion is true if the query names a version.
 	HasVersion bool

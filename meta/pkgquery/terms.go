@@ -81,9 +81,14 @@ func (p Package) Terms() []string {
 func (l *termList) addName(name string) {
 	l.add(termName, name, name[strings.LastIndexAny(name, ":/")+1:])
 	for _, word := range wordsOf(name) { // log4j finds liblog4j2-java
-		stem := strings.TrimRight(strings.TrimSuffix(word, "t64"), digits)
+		stem := withoutDigits(word)
 		l.add(termWord, word, stem, strings.TrimPrefix(word, "lib"), strings.TrimPrefix(stem, "lib"))
 	}
+}
+
+// withoutDigits removes the number from the end of a word such as log4j2 or libssl3t64.
+func withoutDigits(word string) string {
+	return strings.TrimRight(strings.TrimSuffix(word, "t64"), digits)
 }
 
 func (l *termList) addURL(u packageurl.PackageURL, source string) {
@@ -100,7 +105,13 @@ func (l *termList) addVersions(versions []string) {
 	if !strings.ContainsAny(strings.Join(versions, ""), digits) { // such as UNKNOWN, NOASSERTION and (devel)
 		*l = append(*l, termUnknownVersion)
 	}
+	var downgrades []string
 	for _, version := range versions {
+		if _, actual, ok := strings.Cut(version, "really"); ok { // Debian's 5.6.1+really5.4.5-1 contains 5.4.5
+			downgrades = append(downgrades, strings.TrimLeft(actual, ".-+~"))
+		}
+	}
+	for _, version := range slices.Concat(versions, downgrades) {
 		version = normalizeVersion(version)
 		short := withoutEpoch(version)
 		l.add(termVersion, version, short)

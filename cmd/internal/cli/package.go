@@ -53,7 +53,7 @@ func newPackageSearch(a *app) *cobra.Command {
 	f.BoolVar(&req.Exact, "exact", false, "match the whole name, with or without its group, instead of words")
 	f.StringVar(&req.Project, "project", "", "search only this `PROJECT`")
 	f.StringVar(&req.Repositories, "repositories", "", "search only the repositories that match this name or `PATTERN`")
-	f.BoolVar(&req.Unlisted, "unlisted", false, "list the images without a package list instead")
+	f.BoolVar(&req.Unlisted, "unlisted", false, "list the images without a complete package list instead")
 	return cmd
 }
 

@@ -13,7 +13,7 @@ import (
 func writePackageCoverage(w io.Writer, res *adminv1.SearchPackagesResponse, unlisted bool) {
 	c := res.GetCoverage()
 	summary := fmt.Sprintf("images: %d found, %d in total, %d without a package list", len(res.GetImages()), c.GetImages(), c.GetUnlisted())
-	if c.GetUnlisted() > 0 && !unlisted {
+	if c.GetUnlisted()+c.GetPartial() > 0 && !unlisted {
 		summary += "; see `pontoon package search --unlisted`"
 	}
 	verb.Say(w, "%s", summary)
@@ -40,7 +40,7 @@ func writeScanCoverage(w io.Writer, res *adminv1.SearchImagesResponse, req *admi
 	if c.GetIncomplete() {
 		verb.Say(w, "warning: the node is still counting images, so the totals are too low: try again in a minute")
 	} else if found == 0 {
-		warnIfNoneSearched(w, c.GetImages(), c.GetUnscanned(), "none has a completed scan")
+		warnIfNoneSearched(w, c.GetImages(), c.GetUnscanned(), "the last scan of each image is missing or failed")
 	}
 	warnAboutAccess(w, c.GetAccess())
 	warnAboutImages(w, c.GetTruncated(), "whose report omits the least severe vulnerabilities")
@@ -74,7 +74,8 @@ func warnAboutAccess(w io.Writer, access string) {
 func warnAboutLists(w io.Writer, c *adminv1.PackageCoverage, found int) {
 	warnAboutImages(w, c.GetPartial(), "with an incomplete package list")
 	warnAboutImages(w, c.GetUnknownVersion(), "that have the package in an unknown version, and may be affected")
-	warnAboutImages(w, c.GetOtherGroup(), "that have this name in another group or distribution (search for the name alone)")
+	warnAboutImages(w, c.GetOtherGroup(),
+		"that have a similar name, or this name in another group or distribution (search for the base name, such as xz for xz-utils)")
 	if c.GetAmbiguous() && int64(found) <= c.GetUnknownVersion() {
 		verb.Say(w, "warning: the text was read as one package: search for each package and version separately, as NAME or NAME@VERSION")
 	}

@@ -53,3 +53,18 @@ func TestUndecidedImagesAreCountedOnlyInCoveredRepositories(t *testing.T) {
 		}
 	})
 }
+
+func TestImagesWithASimilarNameAreCounted(t *testing.T) {
+	simulate(t, func(r *registry) {
+		r.listed("app", "v1", "log4j-core@2", "log4j-api@2", "expat@2", "xz-libs@5", "next@15")
+		for name, want := range map[string]int64{
+			"Log4j2": 1, "libexpat1": 1, "xz-utils": 1, "Next.js": 1, "log4j-core": 0, "libexpat@3": 0, "lib*": 0, "utils": 0,
+		} {
+			res, err := r.search(fmt.Sprintf("name: %q", name), 9)
+			r.must(err)
+			if got := res.GetCoverage().GetOtherGroup(); got != want {
+				r.Errorf("%s: got %d, want %d", name, got, want)
+			}
+		}
+	})
+}

@@ -54,6 +54,7 @@ func TestPackagesAreFoundAsAdvisoriesNameThem(t *testing.T) {
 		"license with a comma": {components(`{"name":"a","licenses":[{"license":{"name":"GPL, version 2"}}]}`), `license: "GPL, version 2"`},
 		"unknown group":        {withURL("ldap", "pkg:maven/ldap/ldap@3"), `name: "org.acme:ldap"; purl: "pkg:maven/org.acme/ldap@3"`},
 		"no URL":               {bom("org.acme:ldap@3"), `purl: "pkg:maven/org.acme/ldap@3"; purl: "pkg:maven/ldap"`},
+		"downgrade":            {bom("xz@5.6.1+really5.4.5-1"), `name: "xz@5.4"; name: "xz@5.*.5"; name: "xz@5.6.1"`},
 		"unknown version":      {bom("log4j@UNKNOWN"), `name: "log4j" version: "2.14"`},
 		"license reference": {spdx2(`{"name":"a","licenseDeclared":"LicenseRef-01"}`,
 			`,"hasExtractedLicensingInfos":[{"licenseId":"LicenseRef-01","name":"GNU-AFFERO-GPL-3.0"}]`),
@@ -97,6 +98,7 @@ func TestADocumentWithoutTheImagesContentsIsNoCompleteList(t *testing.T) {
 				image := r.image("app", "v1")
 				r.attach("app", image, c.document)
 				r.finds(`name: "a"`, "[app:v1] "+c.counts)
+				r.finds(`unlisted: true`, "[app:v1] "+c.counts)
 				r.shows(image, "attach an SBOM")
 				r.attach("app", image, spdx2(images+","+spdxURL("c", "pkg:deb/debian/c"), ""))
 				r.finds(`unlisted: true`, "[] 1/0/0")

@@ -30,7 +30,7 @@ func (x *Index) List(
 	if err := cmp.Or(err, invalid(pkgquery.CheckText("search", req.GetSearch()))); err != nil {
 		return nil, err
 	}
-	out, text := &adminv1.ListPackagesResponse{Digest: d.String()}, strings.ToLower(strings.TrimSpace(req.GetSearch()))
+	out, matches := &adminv1.ListPackagesResponse{Digest: d.String()}, listFilter(req.GetSearch())
 	state, err := x.read(ctx, v, func(r *reader) error {
 		var ids idSet
 		for _, platform := range platforms {
@@ -47,7 +47,7 @@ func (x *Index) List(
 			out.Documents = []*adminv1.PackageDocument{{Image: d.String(), Problem: problemNoImage}}
 		}
 		packages, more := r.firstPackages(ids, size, func(p sbom.Package) bool {
-			return sbom.Compare(p, after) > 0 && strings.Contains(strings.ToLower(p.Name+"\n"+p.Source+"\n"+p.PURL+"\n"+p.License), text)
+			return sbom.Compare(p, after) > 0 && matches(p)
 		})
 		out.Packages = messagesOf(packages)
 		if more {
@@ -63,6 +63,16 @@ func (x *Index) List(
 		}
 	}
 	return out, err
+}
+
+// listFilter returns a filter for the packages that contain text, or that a search for text finds.
+func listFilter(text string) func(sbom.Package) bool {
+	text = strings.ToLower(strings.TrimSpace(text))
+	q, err := pkgquery.Parse(pkgquery.Search{Name: text})
+	isQuery := err == nil
+	return func(p sbom.Package) bool {
+		return strings.Contains(strings.ToLower(p.Name+"\n"+p.Source+"\n"+p.PURL+"\n"+p.License), text) || (isQuery && q.Matches(p))
+	}
 }
 
 // documentsOf describes the sources of a single-platform image, and adds their packages to ids. An image without a list gets

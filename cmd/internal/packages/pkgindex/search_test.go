@@ -46,7 +46,7 @@ func TestNamesVersionsURLsAndLicensesAreMatched(t *testing.T) {
 			`license: "GPL-*"`:                            "app:node",
 			`license: "BSD"`:                              "",
 			`license: "MIT" name: "left-pad"`:             "",
-			`unlisted: true`:                              "app:bare",
+			`unlisted: true`:                              "app:bare app:java",
 		} {
 			r.finds(request, "["+want+"] 4/1/1") // the Java document describes a source folder, not an image
 		}
@@ -247,5 +247,17 @@ func TestThePackagesOfAnImageAreMergedFilteredAndPaged(t *testing.T) {
 			r.Errorf("got %q and the token %q", got, req.GetPageToken())
 		}
 		r.shows(image, `.cdx.json"`)
+	})
+}
+
+func TestThePackagesOfAnImageAreFilteredAsInTheSearch(t *testing.T) {
+	simulate(t, func(r *registry) {
+		image := r.image("app", "v1")
+		r.attach("app", image, withURL("libssl3", "pkg:deb/debian/libssl3@3.0.11-1?upstream=openssl"))
+		for text, want := range map[string]int{"libssl*": 1, "openssl@3.0.11": 1, "openssl@3.1": 0, "a,b": 0} {
+			if got := r.list(image, &adminv1.ListPackagesRequest{Repository: "app", Search: text}, 9).GetPackages(); len(got) != want {
+				r.Errorf("%s: got %v, want %d packages", text, got, want)
+			}
+		}
 	})
 }

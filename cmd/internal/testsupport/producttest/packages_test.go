@@ -21,8 +21,13 @@ func searchPackages(ctx context.Context, c *call) (values []string, _ error) {
 		return nil, err
 	}
 	unlisted, err := api.SearchPackages(ctx, &adminv1.SearchPackagesRequest{Unlisted: true})
-	all := append(found.GetImages(), unlisted.GetImages()...)
-	for _, image := range all {
+	all := map[string]bool{}
+	for _, image := range append(found.GetImages(), unlisted.GetImages()...) {
+		key := image.GetRepository() + "@" + image.GetDigest()
+		if all[key] { // an image with an incomplete list is in both results
+			continue
+		}
+		all[key] = true
 		name := image.GetRepository() + "@" + nameOf(image.GetDigest())
 		values = append(values, name)
 		for _, tag := range image.GetTags() {
@@ -32,7 +37,8 @@ func searchPackages(ctx context.Context, c *call) (values []string, _ error) {
 			values = append(values, name+" found")
 		}
 	}
-	if n := found.GetCoverage(); n.GetIndexing() || int(n.GetImages()) != len(all) || int(n.GetUnlisted()) != len(unlisted.GetImages()) {
+	n := found.GetCoverage()
+	if n.GetIndexing() || int(n.GetImages()) != len(all) || int(n.GetUnlisted()+n.GetPartial()) != len(unlisted.GetImages()) {
 		values = append(values, fmt.Sprint("coverage ", n))
 	}
 	return values, err
