@@ -6918,7 +6918,7 @@ components:
           type: string
         search:
           type: string
-          description: If set, list only packages whose name, source package, package URL or license contains this text. Case is ignored.
+          description: If set, list only packages whose name, source package, package URL or license contains this text. Case is ignored. Packages that SearchPackages finds by this name are listed too.
     pontoon.admin.v1.ListPackagesResponse:
       type: object
       properties:
@@ -8389,7 +8389,7 @@ components:
         otherGroup:
           type: string
           format: int64
-          description: The images with a package that would match if it had the requested Maven group or distribution.
+          description: The images with a package that would match if it had the requested Maven group or distribution, or that has a similar name.
         partial:
           type: string
           format: int64
@@ -10276,7 +10276,7 @@ components:
         unscanned:
           type: string
           format: int64
-          description: The images without a completed scan, and those among them that no scanner can assess.
+          description: The images whose last scan is missing or failed, and those among them that no scanner can assess.
         unsupported:
           type: string
           format: int64
@@ -10527,7 +10527,7 @@ components:
           description: Raise the time limit of the page from a fraction of a second to some seconds.
         unscanned:
           type: boolean
-          description: List the images that lack a completed scan instead. It cannot be combined with search or severity.
+          description: List the images whose last scan is missing or failed instead. It cannot be combined with search or severity.
     pontoon.admin.v1.SearchImagesResponse:
       type: object
       properties:
@@ -10570,7 +10570,7 @@ components:
           type: string
         unlisted:
           type: boolean
-          description: List the images that have no package list instead. It cannot be combined with name, version, purl or license.
+          description: List the images that have no complete package list instead. It cannot be combined with name, version, purl or license.
         version:
           type: string
           description: 'A version, in which * matches any text: 2.14.*. A package of an unknown version always matches.'
@@ -10666,7 +10666,7 @@ components:
         vulnerable:
           type: string
           format: int64
-          description: The images with a selected vulnerability, and those without a completed scan.
+          description: The images with a selected vulnerability, and those whose last scan is missing or failed.
     pontoon.admin.v1.SetAsideEvent:
       type: object
       properties:

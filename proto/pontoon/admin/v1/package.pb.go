@@ -43,7 +43,7 @@ type SearchPackagesRequest struct {
 	PageToken string `protobuf:"bytes,8,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
 	// Match name only against the whole name, with or without its group.
 	Exact bool `protobuf:"varint,9,opt,name=exact,proto3" json:"exact,omitempty"`
-	// List the images that have no package list instead. It cannot be combined with name, version, purl or license.
+	// List the images that have no complete package list instead. It cannot be combined with name, version, purl or license.
 	Unlisted      bool `protobuf:"varint,10,opt,name=unlisted,proto3" json:"unlisted,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -227,7 +227,7 @@ type PackageCoverage struct {
 	Access string `protobuf:"bytes,6,opt,name=access,proto3" json:"access,omitempty"`
 	// The images with a matching package whose version is unknown. SearchPackages counts them if it is given a version.
 	UnknownVersion int64 `protobuf:"varint,7,opt,name=unknown_version,json=unknownVersion,proto3" json:"unknown_version,omitempty"`
-	// The images with a package that would match if it had the requested Maven group or distribution.
+	// The images with a package that would match if it had the requested Maven group or distribution, or that has a similar name.
 	OtherGroup int64 `protobuf:"varint,8,opt,name=other_group,json=otherGroup,proto3" json:"other_group,omitempty"`
 	// True if the name was read as the words of one name, but may be several names, or include a version.
 	Ambiguous     bool `protobuf:"varint,9,opt,name=ambiguous,proto3" json:"ambiguous,omitempty"`
@@ -526,6 +526,7 @@ type ListPackagesRequest struct {
 	// A tag or a digest.
 	Reference string `protobuf:"bytes,2,opt,name=reference,proto3" json:"reference,omitempty"`
 	// If set, list only packages whose name, source package, package URL or license contains this text. Case is ignored.
+	// Packages that SearchPackages finds by this name are listed too.
 	Search string `protobuf:"bytes,3,opt,name=search,proto3" json:"search,omitempty"`
 	// The default is 50, and the maximum 1,000.
 	PageSize      int32  `protobuf:"varint,4,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`

@@ -264,7 +264,7 @@ type SecurityTotals struct {
 	// Empty in the totals of all projects.
 	Project string `protobuf:"bytes,1,opt,name=project,proto3" json:"project,omitempty"`
 	Images  int64  `protobuf:"varint,2,opt,name=images,proto3" json:"images,omitempty"`
-	// The images with a selected vulnerability, and those without a completed scan.
+	// The images with a selected vulnerability, and those whose last scan is missing or failed.
 	Vulnerable int64 `protobuf:"varint,3,opt,name=vulnerable,proto3" json:"vulnerable,omitempty"`
 	Unscanned  int64 `protobuf:"varint,4,opt,name=unscanned,proto3" json:"unscanned,omitempty"`
 	// The sums of the images' vulnerability counts, by severity.
