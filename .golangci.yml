@@ -66,6 +66,9 @@ linters:
       # Forwarding files and their tests use the deprecated names that they keep working.
       - path: /released(_test)?\.go$
         text: SA1019
+      # Existing backups use X25519 keys, and older versions of the age program read no post-quantum keys.
+      - linters: [staticcheck]
+        text: 'SA1019: age\.(GenerateX25519Identity|ParseRecipients) '
 formatters:
   enable: [gofmt]
   exclusions:
