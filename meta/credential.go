@@ -197,7 +197,7 @@ func (t credentials) storeSecret(row, old *metav1.Credential, c *metav1.Credenti
 	secret := &metav1.Secret{Sha256: row.GetFingerprint(), Expires: row.GetExpires(), Description: "imported from Harbor"}
 	if row.GetName().GetKind() == CredentialCLISecret {
 		secret.Source = c.GetAccount().GetSource()
-		account := t.tx.account(subject) // the groups of a login are newer than the source's
+		account := t.tx.account(subject) // the caller updates outdated groups with NoteAccount
 		if account == nil || account.GetPlaceholder() {
 			account = c.GetAccount()
 		}

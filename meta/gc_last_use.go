@@ -6,18 +6,13 @@ import "slices"
 // pull counts were lost after the image was pushed, it counts as pulled then. The index is 0 if it was never pulled.
 func (r *rows) lastUse(repository string, d Digest) (time int64, index uint64) {
 	facts := repositoryRows{r, repository}
-	if lost := r.retentionState().GetPullsLost(); lost != nil && facts.pushedBy(d, lost.GetIndex()) {
-		time, index = lost.GetClusterTime(), lost.GetIndex()
-	}
-	if !r.hasPrefix(nameKey(nil, rangePulls, repository)) {
-		return time, index
-	}
-	for _, member := range (images{facts}).members(d) {
-		if row := facts.pullRow(member); row.GetLastIndex() > index {
-			time, index = row.GetLastTime(), row.GetLastIndex()
+	last := lostPull(facts, d, r.retentionState().GetPullsLost())
+	if r.hasPrefix(nameKey(nil, rangePulls, repository)) {
+		for _, member := range (images{facts}).members(d) {
+			last.add(facts.pullRow(member))
 		}
 	}
-	return time, index
+	return last.time, last.index
 }
 
 // usedWithin reports whether an image was pulled less than period nanoseconds before the cluster time clock.

@@ -10,8 +10,8 @@ import (
 // An in-place import copies metadata in passes, while clients may write to both registries. rangeSeen records what the
 // last pass found in the old registry, so that the next pass can tell a change there from a change here (see TagCourse).
 //
-// The old registry's dates are displayed and order tags for retention. Ages count from the import, because earlier pulls
-// are unknown.
+// The old registry's dates are displayed and order tags for retention. Ages count from the import, because only Harbor
+// reports earlier pulls.
 
 // AdoptedStay is how long, in nanoseconds, imported content is exempt from retention and from the collection of untagged
 // manifests. Those rules were not written for this content, and need some days of pull statistics to tell what is in use.
@@ -52,7 +52,7 @@ func (t *txn) adoptContent(c *metav1.AdoptContent) (*metav1.Result, error) {
 	return nil, nil
 }
 
-// adoptManifest imports one manifest. A manifest that already exists is left unchanged.
+// adoptManifest imports one manifest. A manifest that already exists gets only the date of its last pull.
 func (t *txn) adoptManifest(store, repository string, m *metav1.AdoptManifest) error {
 	d, err := UnpackDigest(m.GetDigest())
 	if err != nil {
@@ -61,6 +61,7 @@ func (t *txn) adoptManifest(store, repository string, m *metav1.AdoptManifest) e
 	t.putEmpty(append(seenKey(store, repository, ""), d...))
 	switch {
 	case t.manifest(repository, d) != nil:
+		t.importPull(repository, d, min(m.GetPulled(), t.wall))
 		return nil
 	case m.GetFacts() == nil:
 		return noManifest(repository, d)
@@ -82,6 +83,24 @@ func (t *txn) adoptManifest(store, repository string, m *metav1.AdoptManifest) e
 	row.Pushed, row.Confirmed = t.stampWithDate(m.GetDate()), t.clock+AdoptedStay
 	t.put(inRepository(nil, rangeManifest, repository, d), row)
 	return nil
+}
+
+// importPull records a pull from the old registry, without counting it. Its cluster time is negative if it precedes the cluster.
+func (t *txn) importPull(repository string, d Digest, date int64) {
+	if !t.isNewPull(t.system, repository, d, date) {
+		return
+	}
+	row, at := t.pulls(repository, d), t.clock-(t.wall-date)
+	if row.GetLastIndex() > 0 {
+		at = max(at, row.GetLastTime())
+	}
+	row.LastWallTime, row.LastTime, row.LastIndex = date, at, t.index
+	t.put(inRepository(nil, rangePulls, repository, d), row)
+	t.updateRenameCopy(repository, d)
+}
+
+func (r *rows) isNewPull(system *metav1.System, repository string, d Digest, date int64) bool {
+	return system.GetVersion() >= version12 && date > 0 && date > r.pulls(repository, d).GetLastWallTime()
 }
 
 // linkAdopted makes an imported blob live in a repository. It skips a blob that was found missing or corrupt, so the
@@ -163,6 +182,12 @@ func (s Seen) Repositories(after string, n int) (names []string, err error) {
 func (s Seen) Tag(repository, tag string) (*metav1.SeenTag, error) {
 	row := s.v.seenTag(s.store, repository, tag)
 	return row, s.v.err
+}
+
+// IsNewPull reports whether AdoptManifest.pulled would record a date for an existing manifest. It is false before version 12.
+func (s Seen) IsNewPull(repository string, d Digest, date int64) (bool, error) {
+	isNew := s.v.isNewPull(s.v.system, repository, d, date) && s.v.has(inRepository(nil, rangeManifest, repository, d))
+	return isNew, s.v.err
 }
 
 // In returns all manifests and tags that were found in a repository. The results may outlive the View.

@@ -13,7 +13,7 @@ const (
 	rangeUnverified   byte = 0x62 // name store, digest blob -> nothing: served, but its digest is not verified yet
 	rangeFaulty       byte = 0x63 // name store, digest blob -> FaultyBlob
 	// name store, name repository, name tag, or 0x00 and digest -> SeenTag, or nothing for a manifest: what the last
-	// import pass found
+	// import pass found. See also deletionKey.
 	rangeSeen byte = 0x76
 )
 

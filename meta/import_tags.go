@@ -16,6 +16,8 @@ import (
 //	unchanged                       stays absent   stays         stays
 //	new or moved                    TagNew         TagMoved      TagKept, unless the digests are equal
 //	deleted                         stays absent   TagDeleted    stays
+//
+// A new or moved tag is not written if that value or its image was deleted here after the old registry got it.
 type TagCourse int
 
 // Values of TagCourse.
@@ -38,6 +40,21 @@ func (r *rows) seenTag(store, repository, tag string) *metav1.SeenTag {
 	return row
 }
 
+func (r *rows) importAction(store, repository string, c *metav1.AdoptTag, seen *metav1.SeenTag, local *metav1.Tag) TagCourse {
+	course := importActionFor(c, seen, local)
+	writes := course == TagNew || course == TagMoved
+	if !writes || c.GetAgain() {
+		return course
+	}
+	d, date := Digest(c.GetNow().GetDigest()), c.GetNow().GetDate()
+	imageDeleted := r.deletedSince(store, repository, "", d, date) && r.manifest(repository, d) == nil
+	if imageDeleted || r.deletedSince(store, repository, c.GetName(), d, date) {
+		return TagStays
+	}
+	return course
+}
+
+// importActionFor implements the table of TagCourse.
 func importActionFor(c *metav1.AdoptTag, seen *metav1.SeenTag, local *metav1.Tag) TagCourse {
 	sourceDigest := c.GetNow().GetDigest()
 	unchanged := bytes.Equal(sourceDigest, seen.GetDigest())
@@ -61,7 +78,7 @@ func importActionFor(c *metav1.AdoptTag, seen *metav1.SeenTag, local *metav1.Tag
 // protection or a pin forbids the action.
 func (s Seen) Course(g Guard, c *metav1.AdoptTag) (TagCourse, error) {
 	local := s.v.tag(g.repository, c.GetName())
-	course := importActionFor(c, s.v.seenTag(s.store, g.repository, c.GetName()), local)
+	course := s.v.importAction(s.store, g.repository, c, s.v.seenTag(s.store, g.repository, c.GetName()), local)
 	var err error
 	switch course {
 	case TagKept:
@@ -96,7 +113,7 @@ func (t *txn) adoptTag(store, repository string, c *metav1.AdoptTag) error {
 	} else {
 		t.put(seenKey(store, repository, name), source)
 	}
-	switch importActionFor(c, seen, local) {
+	switch t.importAction(store, repository, c, seen, local) {
 	case TagKept:
 		return tagConflict(c, local)
 	case TagDeleted:

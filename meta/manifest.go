@@ -350,6 +350,7 @@ func (t *txn) deleteManifest(c *metav1.DeleteManifest) (*metav1.Result, error) {
 func (t *txn) dropManifest(repository string, d Digest, row *metav1.Manifest, graced bool) {
 	t.trash().holdIfClaimed(repository, d, row)
 	t.keepAdmitted(repository, d)
+	t.recordDeletion(repository, "", d)
 	t.del(inRepository(nil, rangeManifest, repository, d))
 	t.del(inRepository(nil, rangePulls, repository, d))
 	t.keepSignatures(repository, d, formerSignatures(t.verdict(repository, d), nil))

@@ -185,13 +185,9 @@ func (s *throttledScan) readTags(skippedSince func(index uint64) int64) (out []*
 
 func (s *throttledScan) addPulls(tags []*retention.Tag, lost *metav1.Stamp) {
 	table := s.pullTable(tags, lost)
-	wallTimes := map[uint64]int64{lost.GetIndex(): lost.GetWallTime()}
-	for _, row := range table.pulls {
-		wallTimes[row.GetLastIndex()] = row.GetLastWallTime()
-	}
 	for i := 0; i < len(tags) && s.step(); i++ {
-		if time, index := lastPull(table, Digest(tags[i].Image), lost); index > 0 {
-			tags[i].Pulled, tags[i].PulledWall = time, wallTimes[index]
+		if last := lastPull(table, Digest(tags[i].Image), lost); last.index > 0 {
+			tags[i].Pulled, tags[i].PulledWall = last.time, last.wall
 		}
 	}
 }

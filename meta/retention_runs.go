@@ -257,8 +257,8 @@ func (t runs) unchangedSincePlan(c *metav1.ExpireTags, v *metav1.TagValue, s *me
 	if !v.GetUnpulled() {
 		return true
 	}
-	_, pulled := lastPull(repositoryRows{&t.tx.rows, repository}, Digest(v.GetDigest()), s.GetPullsLost())
-	return pulled <= c.GetJudged()
+	pulled := lastPull(repositoryRows{&t.tx.rows, repository}, Digest(v.GetDigest()), s.GetPullsLost())
+	return pulled.index <= c.GetJudged()
 }
 
 // deletionProtection returns the name of a protection that forbids deleting a tag, even if it exempts some subjects, or

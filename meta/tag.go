@@ -145,6 +145,7 @@ func (t *txn) dropTag(repository, tag string, d Digest) error {
 	t.replaceTag(repository, tag, old, nil)
 	t.del(taggedKey(nil, repository, d, tag))
 	t.count(repository, counterDelta{tags: -1})
+	t.recordDeletion(repository, tag, d)
 	if !withRepository || t.system.GetVersion() >= version5 {
 		t.event(&metav1.Event{
 			Action:     metav1.Action_ACTION_DELETE_TAG,

@@ -228,7 +228,7 @@ func TestAPlanSeesThePullsThatApplySeesWithoutALookupForEachTag(t *testing.T) {
 	}
 	var pinned []string
 	for _, got := range j.Verdicts {
-		if want, _ := lastPull(repositoryRows{&v.rows, "r"}, Digest(got.Image), v.retentionState().GetPullsLost()); max(got.Pulled, 0) != want {
+		if want := lastPull(repositoryRows{&v.rows, "r"}, Digest(got.Image), v.retentionState().GetPullsLost()).time; max(got.Pulled, 0) != want {
 			t.Errorf("%s: pulled at %d, expected %d", got.Name, got.Pulled, want)
 		}
 		if strings.Contains(got.Reason, "pinned") {

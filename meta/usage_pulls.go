@@ -76,18 +76,39 @@ type pullFacts interface {
 	pushedBy(Digest, uint64) bool
 }
 
-// lastPull returns the cluster time and log index of the last pull of an image or of one of its platforms. A loss of pull
-// counts counts as a pull. The index is 0 if there was none.
-func lastPull(facts pullFacts, d Digest, lost *metav1.Stamp) (time int64, index uint64) {
-	if lost != nil && facts.pushedBy(d, lost.GetIndex()) {
-		time, index = lost.GetClusterTime(), lost.GetIndex()
+// pullStamp has the cluster time and wall time of the last of several pulls, and the log index at which the last was recorded. The
+// index is 0 if there was none.
+type pullStamp struct {
+	time, wall int64
+	index      uint64
+}
+
+// add includes a manifest's row, which may be nil. An imported pull can be older than a pull with a lower index.
+func (p *pullStamp) add(row *metav1.Pulls) {
+	if row.GetLastIndex() == 0 {
+		return
 	}
+	if p.index == 0 || row.GetLastTime() > p.time {
+		p.time, p.wall = row.GetLastTime(), row.GetLastWallTime()
+	}
+	p.index = max(p.index, row.GetLastIndex())
+}
+
+// lostPull returns the last loss of pull counts as a pull of d, if d existed then. lost may be nil.
+func lostPull(facts pullFacts, d Digest, lost *metav1.Stamp) pullStamp {
+	if lost == nil || !facts.pushedBy(d, lost.GetIndex()) {
+		return pullStamp{}
+	}
+	return pullStamp{lost.GetClusterTime(), lost.GetWallTime(), lost.GetIndex()}
+}
+
+// lastPull returns the last pull of an image or of one of its platforms. A loss of pull counts counts as a pull.
+func lastPull(facts pullFacts, d Digest, lost *metav1.Stamp) pullStamp {
+	last := lostPull(facts, d, lost)
 	for _, d := range reachable([]Digest{d}, facts.children) {
-		if row := facts.pullRow(d); row.GetLastIndex() > index {
-			time, index = row.GetLastTime(), row.GetLastIndex()
-		}
+		last.add(facts.pullRow(d))
 	}
-	return time, index
+	return last
 }
 
 // repositoryRows implements pullFacts with individual lookups.

@@ -35,6 +35,8 @@ type credentialImport struct {
 	out *adminv1.ImportCredentialsResponse
 	// newGroups is set by plan. It has the accounts whose groups have changed in the source.
 	newGroups []*metav1.NoteAccount
+	// groupsIssued is set by convert. It has the time at which the provider reported the groups of each subject.
+	groupsIssued map[string]time.Time
 }
 
 func (s credentialService) ImportCredentials(
@@ -45,7 +47,7 @@ func (s credentialService) ImportCredentials(
 	if err := cmp.Or(checkImportOptions(req), checkCredentialNames(req.GetCredentials())); err != nil {
 		return nil, err
 	}
-	job := credentialImport{userService: s.users, req: req, out: &adminv1.ImportCredentialsResponse{}}
+	job := credentialImport{userService: s.users, req: req, out: &adminv1.ImportCredentialsResponse{}, groupsIssued: map[string]time.Time{}}
 	changes, placeholders, err := job.convert(ctx)
 	if err != nil {
 		return nil, err
@@ -133,8 +135,11 @@ func checkCredentialNames(all []*adminv1.HarborCredential) error {
 // convert returns the changes that the request asks for. It removes an imported credential that has become unusable, because its
 // secret may have changed. oidcUsers also has the users whose secrets are skipped.
 func (j credentialImport) convert(ctx context.Context) (changes []*metav1.CredentialChange, oidcUsers []*metav1.NoteAccount, err error) {
-	missing := map[string]*metav1.Credential{}
+	missing, idle := map[string]*metav1.Credential{}, map[string]*metav1.CredentialChange{}
 	err = j.view(ctx, func(v callerView) error {
+		for _, from := range j.req.GetCredentials() {
+			idle[credentialLabel(from.GetKind(), from.GetName())] = j.expireIfIdle(v.Access(), from)
+		}
 		return v.Access().EachCredential(func(c *metav1.Credential) {
 			if name := c.GetName(); name.GetSource() == j.req.GetSource() {
 				missing[credentialLabel(name.GetKind(), name.GetName())] = c
@@ -144,13 +149,19 @@ func (j credentialImport) convert(ctx context.Context) (changes []*metav1.Creden
 	if err != nil {
 		return nil, nil, err
 	}
-	var unchecked []string
+	var unchecked, expired []string
 	for _, from := range j.req.GetCredentials() {
 		label := credentialLabel(from.GetKind(), from.GetName())
 		old := missing[label]
 		if from.GetKind() == meta.CredentialCLISecret && from.GetSecret() == "" && old != nil && old.GetSourceId() == from.GetId() {
 			delete(missing, label)
-			unchecked = append(unchecked, old.GetSubject())
+			if idle[label] != nil {
+				changes, expired = append(changes, idle[label]), append(expired, old.GetSubject())
+				continue
+			}
+			if !old.GetRemoved() && old.GetExpires() > time.Now().UnixNano() {
+				unchecked = append(unchecked, old.GetSubject())
+			}
 			j.out.Unchanged++
 			continue
 		}
@@ -163,6 +174,7 @@ func (j credentialImport) convert(ctx context.Context) (changes []*metav1.Creden
 		case err == nil:
 			delete(missing, label)
 			changes = append(changes, change)
+			j.groupsIssued[change.GetCredential().GetSubject()] = from.GetGroupsIssued().AsTime()
 		case meta.KindOf(err) == metav1.Kind_KIND_INVALID:
 			j.report(from.GetKind(), from.GetName(),
 				meta.CredentialPlan{Subject: from.GetSubject(), Outcome: meta.CredentialSkipped, Detail: err.Error()})
@@ -172,6 +184,7 @@ func (j credentialImport) convert(ctx context.Context) (changes []*metav1.Creden
 	}
 	j.warn("the CLI secrets of these users were skipped, or need Harbor's key file. "+
 		"Those of an earlier import stay valid even if Harbor has replaced them", unchecked)
+	j.warn("the imported CLI secrets of these users expire now, because the users are idle in both registries and may have left", expired)
 	var removals []*metav1.CredentialChange
 	for _, label := range slices.Sorted(maps.Keys(missing)) {
 		if old := missing[label]; !old.GetRemoved() {
@@ -179,6 +192,26 @@ func (j credentialImport) convert(ctx context.Context) (changes []*metav1.Creden
 		}
 	}
 	return append(removals, changes...), oidcUsers, nil
+}
+
+// expireIfIdle returns the change that ends the imported CLI secret of an idle user, or nil if there is none to end. Unlike a
+// revocation, a later import can undo an expiry.
+func (j credentialImport) expireIfIdle(access meta.Access, from *adminv1.HarborCredential) *metav1.CredentialChange {
+	if from.GetIdleSince() == nil {
+		return nil
+	}
+	old := access.CredentialNamed(&metav1.CredentialName{Source: j.req.GetSource(), Kind: from.GetKind(), Name: from.GetName()})
+	secret, account, now := access.CredentialSecret(old), access.Account(old.GetSubject()), time.Now().UnixNano()
+	if secret.Secret == nil || secret.Ended(now) || time.Unix(0, secret.GetLastUsed()).After(from.GetIdleSince().AsTime()) {
+		return nil
+	}
+	row := proto.CloneOf(old)
+	row.Expires = now
+	change := &metav1.CredentialChange{Credential: row, Account: account}
+	if meta.CheckCredential(change) != nil { // an admin has detached the account from its OIDC subject
+		return nil
+	}
+	return change
 }
 
 func (j credentialImport) report(kind, name string, p meta.CredentialPlan) {
@@ -217,12 +250,18 @@ func (j *credentialImport) plan(ctx context.Context, v callerView, all []*metav1
 		}
 		reported := p
 		inEffect := slices.Contains([]string{meta.CredentialImported, meta.CredentialUpdated, meta.CredentialUnchanged}, p.Outcome)
-		if given := change.GetAccount(); given != nil && inEffect {
+		account := v.Access().Account(p.Subject)
+		if account == nil || account.GetPlaceholder() {
+			account = change.GetAccount()
+		}
+		if given := change.GetAccount(); given != nil && inEffect && change.GetCredential().GetExpires() > time.Now().UnixNano() {
 			expiries = append(expiries, change.GetCredential().GetExpires())
-			if stored := v.Access().Account(p.Subject); hasOutdatedGroups(stored, given) {
-				note := &metav1.NoteAccount{Subject: p.Subject, Account: given, Seen: stored.GetChanged().GetIndex()}
-				j.newGroups = append(j.newGroups, note)
-				reported.Outcome = meta.CredentialUpdated
+			if hasOutdatedGroups(account, given, j.groupsIssued[p.Subject]) {
+				note := &metav1.NoteAccount{Subject: p.Subject, Account: given, Seen: account.GetChanged().GetIndex()}
+				j.newGroups, account = append(j.newGroups, note), given
+				if !p.Writes() {
+					reported.Outcome = meta.CredentialUpdated
+				}
 				reported.Detail = strings.TrimPrefix(p.Detail+"; the groups have changed", "; ")
 			}
 		}
@@ -234,8 +273,8 @@ func (j *credentialImport) plan(ctx context.Context, v callerView, all []*metav1
 			return nil, fmt.Errorf("import the %s: %w", credentialLabel(name.GetKind(), name.GetName()), err)
 		}
 		effective = append(effective, change)
-		if p.Outcome == meta.CredentialImported &&
-			v.rules().For(policy.Identity{Subject: p.Subject}, nil).Allows(policy.Administer, policy.Everything) {
+		id := policy.Identity{Subject: p.Subject, Groups: account.GetGroups()}
+		if p.Outcome == meta.CredentialImported && v.rules().For(id, nil).Allows(policy.Administer, policy.Everything) {
 			admins = append(admins, p.Subject)
 		}
 		if p.Outcome == meta.CredentialImported && name.GetKind() == meta.CredentialPassword {
@@ -256,12 +295,13 @@ func (j *credentialImport) plan(ctx context.Context, v callerView, all []*metav1
 	return effective, nil
 }
 
-// hasOutdatedGroups reports whether an earlier import gave an account other groups. The groups of a login take precedence over
-// the source's. stored may be nil.
-func hasOutdatedGroups(stored, given *metav1.Account) bool {
-	fromLogin := strings.HasPrefix(stored.GetChanged().GetActor(), policy.KindUser)
+// hasOutdatedGroups reports whether an account needs the source's groups, which the provider reported at the time issued. The groups
+// of a later login take precedence.
+func hasOutdatedGroups(stored, given *metav1.Account, issued time.Time) bool {
+	changed := stored.GetChanged()
+	laterLogin := strings.HasPrefix(changed.GetActor(), policy.KindUser) && issued.Before(time.Unix(0, changed.GetWallTime()))
 	sameUser := stored.GetSource() == given.GetSource() && stored.GetId() == given.GetId()
-	return sameUser && !fromLogin && !stored.GetPlaceholder() && !slices.Equal(stored.GetGroups(), given.GetGroups())
+	return sameUser && !laterLogin && !slices.Equal(stored.GetGroups(), given.GetGroups())
 }
 
 func (j credentialImport) commit(ctx context.Context, changes []*metav1.CredentialChange) error {

@@ -2,6 +2,7 @@ package admin
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/pbkdf2"
 	"crypto/sha256"
@@ -16,6 +17,7 @@ import (
 	"google.golang.org/protobuf/encoding/prototext"
 
 	"github.com/pontoon-registry/pontoon/api/auth"
+	"github.com/pontoon-registry/pontoon/meta"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
@@ -332,4 +334,45 @@ func TestARepeatedImportRenewsACLISecret(t *testing.T) {
 	f.imports(secret, "expiry has changed")
 	f.imports(secret, "'unchanged':2", "CLI secrets expire")
 	f.wantLogin("oli", "Secret1", "accepted")
+}
+
+func TestTheCLISecretOfAnIdleUserExpiresUnlessItIsInUse(t *testing.T) {
+	f := newHarborFixture(t)
+	f.imports(harborCLISecret("Secret1"))
+	var id string
+	err := f.ledger.View(t.Context(), meta.Read{}, func(v *meta.View) error {
+		id = v.Access().CredentialSecret(v.Access().Credential("user:oli@corp")).ID
+		return nil
+	})
+	if err := cmp.Or(err, f.commit("note_uses {secrets {subject: 'user:oli@corp' id: '"+id+"'}}")); err != nil {
+		t.Fatal(err)
+	}
+	f.imports(harborCLISecret("")+",'idleSince':'1990-01-01T00:00:00Z'", "'unchanged':2", "stay valid")
+	f.wantLogin("oli", "Secret1", "accepted")
+
+	idle := harborCLISecret("") + ",'idleSince':'2200-01-01T00:00:00Z'"
+	f.imports(idle, "expiry has changed", "expire now", "!stay valid")
+	f.wantLogin("oli", "Secret1", "expired")
+	f.imports(idle, "'unchanged':2", "!stay valid")
+
+	f.imports(harborCLISecret("Secret1"), "expiry has changed")
+	f.wantLogin("oli", "Secret1", "accepted")
+}
+
+func TestACLISecretGetsTheNewerGroupsOfHarborAndALogin(t *testing.T) {
+	for issued, c := range map[string]struct{ kept, dropped, warning string }{
+		"1990-01-01T00:00:00Z": {"'corp-ops'", "!'corp-dev'", "same in Harbor: user:oli@corp"},
+		"2200-01-01T00:00:00Z": {"'corp-dev'", "!'corp-ops'", "!same in Harbor"},
+	} {
+		f := newHarborFixture(t)
+		f.want("root", "ApplyObjects", "{'objects':[{'name':'ops','accessRule':{'who':['group:corp-ops'],'role':'admin','repositories':['**']}},"+
+			"{'name':'devs','accessRule':{'who':['group:corp-dev'],'role':'viewer','repositories':['**']}}]}")
+		const login = "envelope {actor {name: 'user:oli@corp'}} " +
+			"note_account {subject: 'user:oli@corp' account {source: 'corp' id: 'https://id.test#42' groups: 'corp-ops'}}"
+		if err := f.commit(login); err != nil {
+			t.Fatal(err)
+		}
+		f.imports(harborCLISecret("Secret1")+",'groupsIssued':'"+issued+"'", "'outcome':'imported'", "!'updated'", c.warning)
+		f.want("root", "ListUsers", "{'name':'oli@corp'}", c.kept, c.dropped)
+	}
 }

@@ -385,3 +385,44 @@ func TestRecognizesUnsupportedLayouts(t *testing.T) {
 	s.image(app, "", "1")
 	s.pass("without_tags: true", "manifests: 1 blobs: 2")
 }
+
+// The old registry gets the images from a replication rule, before they are deleted here.
+func TestPassRevivesNothingThatWasDeletedBeforeItWasSeen(t *testing.T) {
+	s := newFixture(t)
+	v1 := s.image(app, "v1", "1")
+	s.pass("", "manifests: 1 blobs: 2 new_tags: 1")
+	replicated := func(repository, tag, layer string) string {
+		return s.push(repository, tag, s.image(repository, tag, layer))
+	}
+	leak, untagged, kept := replicated(app, "leak", "2"), replicated(app, "former", "3"), replicated(app, "dropped", "4")
+	s.untag(app, "former")
+	replicated("team/whole", "v1", "5")
+	for _, body := range []string{leak, untagged} {
+		s.do(`delete_manifest {repository: %q digest: %+q for_ever: true}`, app, digestOfText(body).Bytes())
+	}
+	s.do(`delete_tag {repository: %q tag: "dropped"}`, app)
+	s.do(`delete_repository {repository: "team/whole" limit: 100}`)
+	s.pass("dry_run: true", "unchanged_tags: 4")
+	s.pass("", "unchanged_tags: 4")
+	s.expectTags(app, map[string]string{"v1": v1})
+	if s.manifest(leak) != nil || s.manifest(untagged) != nil {
+		t.Errorf("got %v and %v", s.manifest(leak), s.manifest(untagged))
+	}
+
+	s.date = time.Now()
+	s.put(app, "pushed-again", untagged)
+	s.pass("", "manifests: 1 blobs: 1 new_tags: 1 unchanged_tags: 4")
+	s.pass("again: true", "manifests: 2 blobs: 2 new_tags: 3 unchanged_tags: 2")
+	s.expectTags(app, map[string]string{"v1": v1, "leak": leak, "dropped": kept, "pushed-again": untagged})
+}
+
+func TestTagThatAPassDeletedIsImportedAgain(t *testing.T) {
+	s := newFixture(t)
+	v1 := s.image(app, "v1", "1")
+	s.put(app, "other", v1)
+	s.pass("", "manifests: 1 blobs: 2 new_tags: 2")
+	s.untag(app, "v1")
+	s.pass("", "deleted_tags: 1 unchanged_tags: 1")
+	s.put(app, "v1", v1)
+	s.pass("", "new_tags: 1 unchanged_tags: 1")
+}

@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
 	"strings"
 	"time"
 
@@ -28,10 +30,12 @@ type harbor struct {
 
 // artifact holds the fields of a Harbor artifact that the import needs.
 type artifact struct {
-	Digest string `json:"digest"`
+	Digest string    `json:"digest"`
+	Pulled time.Time `json:"pull_time"`
 	Tags   []struct {
 		Name   string    `json:"name"`
 		Pushed time.Time `json:"push_time"`
+		Pulled time.Time `json:"pull_time"`
 	} `json:"tags"`
 	References []struct {
 		Child string `json:"child_digest"`
@@ -152,14 +156,19 @@ func (r *repository) loadFromHarbor(ctx context.Context) error {
 			delete(r.manifests, d)
 		}
 	}
-	r.tags = map[string]*metav1.SeenTag{}
+	r.tags, r.pulled = map[string]*metav1.SeenTag{}, map[meta.Digest]int64{}
 	for _, a := range all {
 		d, err := meta.ParseDigest(a.Digest)
 		if err != nil {
 			return skipf(noteDamaged, "list its artifacts in Harbor: %v", err)
 		}
+		pulled := dateOf(a.Pulled)
 		for _, tag := range a.Tags {
-			r.tags[tag.Name] = &metav1.SeenTag{Digest: d.Bytes(), Date: max(0, tag.Pushed.UnixMilli()) * 1e6, Harbor: r.req.GetHarbor()}
+			r.tags[tag.Name] = &metav1.SeenTag{Digest: d.Bytes(), Date: dateOf(tag.Pushed), Harbor: r.req.GetHarbor()}
+			pulled = max(pulled, dateOf(tag.Pulled))
+		}
+		if pulled > 0 {
+			r.pulled[d] = pulled
 		}
 	}
 	for name := range stored {
@@ -171,6 +180,25 @@ func (r *repository) loadFromHarbor(ctx context.Context) error {
 		return r.reportSkip("", skipf(noteDeleted, "skipped manifests that are in the store but deleted in Harbor: %d", removed), nil)
 	}
 	return nil
+}
+
+// dateOf converts a time of Harbor to Unix nanoseconds. Harbor reports the year 1 for none, which becomes 0.
+func dateOf(t time.Time) int64 { return max(0, t.UnixMilli()) * 1e6 }
+
+// importPulls records the pulls from Harbor that are later than the last known pull, because retention keeps images by their pulls.
+func (r *repository) importPulls(ctx context.Context) error {
+	later, err := r.filter(ctx, slices.Sorted(maps.Keys(r.pulled)), func(v *meta.View, d meta.Digest) (bool, error) {
+		return v.Seen(r.req.GetStore()).IsNewPull(r.name, d, r.pulled[d])
+	})
+	if err != nil {
+		return err
+	}
+	for _, d := range later {
+		if err := r.add(ctx, item{manifest: &metav1.AdoptManifest{Digest: d.Bytes(), Pulled: r.pulled[d]}}); err != nil {
+			return err
+		}
+	}
+	return r.flush(ctx)
 }
 
 // addUnlisted adds the children of the artifacts, and looks up each remaining manifest of the store in Harbor. Such a

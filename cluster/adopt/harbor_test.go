@@ -16,6 +16,7 @@ import (
 
 	"github.com/pontoon-registry/pontoon/blobs/remote"
 	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/units"
 )
 
 // fakeHarbor implements listProjects, listArtifacts and getArtifact as described in api/v2.0/swagger.yaml of Harbor 2.16.
@@ -40,6 +41,7 @@ type harborArtifact struct {
 	tags     []string
 	children []string
 	unlisted bool
+	pulled   time.Time
 }
 
 const harborPushTime = "2024-03-01T10:00:00.123Z"
@@ -52,7 +54,7 @@ func (a *harborArtifact) json() doc {
 	for _, child := range a.children {
 		references = append(references, doc{"child_digest": digestOfText(child).String()})
 	}
-	return doc{"digest": digestOfText(a.body).String(), "type": "IMAGE", "tags": tags, "references": references}
+	return doc{"digest": digestOfText(a.body).String(), "type": "IMAGE", "pull_time": a.pulled, "tags": tags, "references": references}
 }
 
 func writeHarborPage(w http.ResponseWriter, r *http.Request, list []doc) {
@@ -185,4 +187,40 @@ func TestSkipsHarborProxyCaches(t *testing.T) {
 	}}
 	s.remote(h.handler())
 	s.pass(`harbor: "harbor"`, "manifests: 1 blobs: 2 new_tags: 1", "cache "+cached+"|proxy caches are not imported")
+}
+
+func TestRetentionKeepsImagesThatWerePulledFromHarbor(t *testing.T) {
+	s := newFixture(t)
+	artifact := func(tag string, pulled time.Time) *harborArtifact {
+		return &harborArtifact{body: s.image(app, "", tag), tags: []string{tag}, pulled: pulled}
+	}
+	now := time.Now()
+	old := artifact("old", now.AddDate(-1, 0, 0))
+	h := &fakeHarbor{repositories: map[string][]*harborArtifact{app: {
+		artifact("prod", now.Add(-time.Hour)), old, artifact("unused", time.Time{}),
+	}}}
+	s.remote(h.handler())
+	s.pass(`harbor: "harbor"`, "manifests: 3 blobs: 4 new_tags: 3")
+	s.wait(meta.AdoptedStay + units.Day)
+	for _, tag := range []string{"build-1", "build-2", "build-3"} {
+		s.push(app, tag, tag)
+	}
+	wantExpired := func(rule string, want ...string) {
+		t.Helper()
+		got := slices.DeleteFunc(s.expiredTags(rule+" delete_after: 0"), func(tag string) bool { return strings.HasPrefix(tag, "build") })
+		if !slices.Equal(got, want) {
+			t.Errorf("%s: got %q, expected %q", rule, got, want)
+		}
+	}
+	wantExpired("keep_last_pulled: 1", "old", "unused")
+	wantExpired("keep_last_pulled: 3", "unused")
+
+	h.change(func() { old.pulled = now.Add(time.Duration(meta.AdoptedStay)) })
+	s.pass(`harbor: "harbor"`, "unchanged_tags: 3")
+	wantExpired(fmt.Sprint("keep_pulled: ", 2*units.Day), "prod", "unused")
+	s.view(func(v *meta.View) {
+		if pulls, err := v.Pulls(app, digestOfText(old.body)); pulls.GetCount() != 0 || err != nil {
+			t.Errorf("got %v, %v", pulls, err)
+		}
+	})
 }

@@ -18,6 +18,8 @@ type repository struct {
 	*pass
 	*inventory
 	settings *metav1.Settings
+	// pulled has the times of the last pulls from Harbor, in Unix nanoseconds.
+	pulled map[meta.Digest]int64
 	// seenManifests and seenTags are what the previous pass recorded.
 	seenManifests map[meta.Digest]bool
 	seenTags      map[string]*metav1.SeenTag
@@ -48,7 +50,8 @@ func (r *repository) adopt(ctx context.Context) error {
 	if r.keys > maxKeys {
 		return skipf(noteRejected, "it has %d keys, and at most %d are read: copy it with pontoon import registry", r.keys, maxKeys)
 	}
-	for _, step := range []func(context.Context) error{r.loadSeen, r.loadFromHarbor, r.importChanges, r.forgetDeleted, r.flush} {
+	steps := []func(context.Context) error{r.loadSeen, r.loadFromHarbor, r.importChanges, r.forgetDeleted, r.flush, r.importPulls}
+	for _, step := range steps {
 		if err := step(ctx); err != nil {
 			return err
 		}
@@ -88,11 +91,9 @@ func (r *repository) importChanges(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	var wanted []meta.Digest
-	for d := range r.manifests {
-		if !r.seenManifests[d] || r.req.GetAgain() {
-			wanted = append(wanted, d)
-		}
+	wanted, err := r.newManifests(ctx)
+	if err != nil {
+		return err
 	}
 	slices.SortFunc(wanted, func(a, b meta.Digest) int {
 		return cmp.Or(cmp.Compare(r.manifests[a], r.manifests[b]), cmp.Compare(a, b))
@@ -111,6 +112,44 @@ func (r *repository) importChanges(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+// newManifests returns the manifests that no pass has seen, and that were not deleted here (ADOPT-5).
+func (r *repository) newManifests(ctx context.Context) ([]meta.Digest, error) {
+	all := slices.Collect(maps.Keys(r.manifests))
+	if r.req.GetAgain() {
+		return all, nil
+	}
+	all = slices.DeleteFunc(all, func(d meta.Digest) bool { return r.seenManifests[d] })
+	return r.filter(ctx, all, func(v *meta.View, d meta.Digest) (bool, error) {
+		deleted, err := v.Seen(r.req.GetStore()).DeletedSince(r.name, d, r.manifests[d])
+		return !deleted, err
+	})
+}
+
+// filter returns the digests for which keep returns true. It opens one view for each page of digests.
+func (p *pass) filter(ctx context.Context, all []meta.Digest, keep func(*meta.View, meta.Digest) (bool, error)) ([]meta.Digest, error) {
+	var kept []meta.Digest
+	for chunk := range slices.Chunk(all, page) {
+		before := len(kept)
+		err := p.view(ctx, func(v *meta.View) error {
+			kept = kept[:before]
+			for _, d := range chunk {
+				ok, err := keep(v, d)
+				if err != nil {
+					return err
+				}
+				if ok {
+					kept = append(kept, d)
+				}
+			}
+			return nil
+		})
+		if err != nil {
+			return nil, err
+		}
+	}
+	return kept, nil
 }
 
 // forgetDeleted reports the manifests that the old registry has deleted since the previous pass. They stay in Pontoon,

@@ -342,15 +342,7 @@ func (p *pair) checkTarget(ctx context.Context, r route, tag string, from tagVal
 	if to, err = (copyTarget{p.target, p}).lookup(ctx, r.to, tag); err != nil || to.digest == from.digest {
 		return to, false, err
 	}
-	deletedLater := to.digest == "" && to.written != nil && isLater(to, from)
-	if deletedLater || (to.digest != "" && !p.replaces(r, from, to)) {
-		return to, true, nil
-	}
-	keep, err = p.isOutdatedImport(ctx, r, tag, from, to)
-	if keep || err != nil {
-		return to, keep, err
-	}
-	keep, err = p.wasLostInFailover(ctx, r, tag, from, to)
+	keep, err = p.keepsTarget(ctx, r, tag, from, to)
 	if keep || err != nil {
 		return to, keep, err
 	}
@@ -363,6 +355,20 @@ func (p *pair) checkTarget(ctx context.Context, r route, tag string, from tagVal
 		}
 	}
 	return to, false, p.local.checkWritable(ctx, r.local, tag, to)
+}
+
+// keepsTarget reports whether the target's value or deletion of a tag takes precedence over a different value of the source.
+func (p *pair) keepsTarget(ctx context.Context, r route, tag string, from, to tagValue) (bool, error) {
+	if to.digest == "" {
+		return to.written != nil && isLater(to, from), nil
+	}
+	if !p.replaces(r, from, to) {
+		return true, nil
+	}
+	if outdated, err := p.isOutdatedImport(ctx, r, tag, from, to); outdated || err != nil {
+		return outdated, err
+	}
+	return p.wasLostInFailover(ctx, r, tag, from, to)
 }
 
 // wasLostInFailover reports whether the target's value may be a later write of the old site, which a push must not undo.

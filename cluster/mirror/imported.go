@@ -5,27 +5,49 @@ import (
 	"slices"
 
 	"github.com/pontoon-registry/pontoon/meta"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// isOutdatedImport reports whether a tag was imported in place from Harbor, and must not replace the target's value, which may be
-// newer. That applies if the target is that Harbor. It also applies to a rule for events that was created after the import,
-// because such a rule in Harbor never copies existing tags.
+// isOutdatedImport reports whether a tag was imported, and must not replace the target's value, which may be newer. That applies to
+// a rule for events that was created after the import, because its target may be the old registry or one of that registry's
+// targets. It applies to any rule if the target is known to be the Harbor from which the tag was imported in place.
 func (p *pair) isOutdatedImport(ctx context.Context, r route, tag string, from, to tagValue) (outdated bool, err error) {
-	if p.rule.GetPull() || to.digest == "" || (to.written != nil && isLater(from, to)) {
+	if p.rule.GetPull() || (to.written != nil && isLater(from, to)) {
 		return false, nil
 	}
 	err = p.local.read(ctx, r.local, func(v *meta.View) error {
 		row, err := v.Tag(r.local, tag)
-		if !row.GetAdopted() {
+		if err != nil {
 			return ignoreNotFound(err)
 		}
+		if p.rule.GetEvents() && row.GetPushed().GetIndex() < p.local.row.GetCreated().GetIndex() {
+			outdated, err = isImported(v, r.local, tag, row)
+			return err
+		}
+		if !row.GetAdopted() || r.remote != r.local {
+			return nil
+		}
 		harbors, err := harborsWith(v, r.local, tag)
-		returns := r.remote == r.local && slices.Contains(harbors, p.rule.GetRemote())
-		predatesRule := p.rule.GetEvents() && row.GetPushed().GetIndex() < p.local.row.GetCreated().GetIndex()
-		outdated = returns || (predatesRule && len(harbors) > 0)
+		outdated = slices.Contains(harbors, p.rule.GetRemote())
 		return err
 	})
 	return outdated, err
+}
+
+// isImported reports whether a tag was last written by an import in place, or by a copy whose original push time is not recorded.
+func isImported(v *meta.View, repository, tag string, row *metav1.Tag) (bool, error) {
+	switch written := row.GetProvenance(); {
+	case row.GetAdopted():
+		return true, nil
+	case written.GetSource() != "":
+		return false, nil
+	case written.GetRelayed():
+		return meta.PushTimeOf(row).GetBasis() != metav1.PushBasis_PUSH_BASIS_RECORDED, nil
+	case meta.SubjectOfTag(tag) == "":
+		return false, nil
+	}
+	m, err := v.Manifest(repository, meta.Digest(row.GetDigest())) // an import sends no times with the tags of attachments
+	return meta.CopyOf(m).GetExternal(), err
 }
 
 // harborsWith returns the remotes of the Harbors in which an import found a tag.

@@ -1,9 +1,15 @@
 package mirror_test
 
 import (
+	"context"
 	"testing"
 
+	"github.com/pontoon-registry/pontoon/blobs/remote"
+	"github.com/pontoon-registry/pontoon/blobs/remotetest"
+	"github.com/pontoon-registry/pontoon/cluster/transfer"
+	"github.com/pontoon-registry/pontoon/meta"
 	"github.com/pontoon-registry/pontoon/meta/metatest"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
 func TestTagsImportedFromHarborRevertNoTarget(t *testing.T) {
@@ -15,7 +21,7 @@ func TestTagsImportedFromHarborRevertNoTarget(t *testing.T) {
 		"back to Harbor":   {"far", withoutEvents, 1},
 		"rule for events":  {"other", withEvents, 1},
 		"manual promotion": {"other", withoutEvents, 0},
-		"not from Harbor":  {"", withEvents, 0},
+		"not from Harbor":  {"", withEvents, 1},
 	} {
 		t.Run(name, func(t *testing.T) {
 			withMirrorRig(t, plainRegistry, func(w *mirrorRig) {
@@ -35,4 +41,48 @@ func TestTagsImportedFromHarborRevertNoTarget(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestSBOMTagImportedInPlaceRevertsNoTarget(t *testing.T) {
+	withMirrorRig(t, plainRegistry, func(w *mirrorRig) {
+		tag := remote.FallbackTag(w.push("team/app:v1", "image").Digest) + ".sbom"
+		old := metatest.Digest(w.publish(w.image("old"), "team/app", "").Digest)
+		w.do(`adopt_store {name: "old"}`)
+		w.do(`adopt_content {store: "old" repository: "team/app" tags {name: %q now {digest: %q harbor: "far"}}}`, tag, old.Bytes())
+		newer := w.remote.AddImage("team/app", tag, []byte("newer"))
+		w.create("out", pushRule("**", "far:", overwriteAlways, withoutEvents))
+		w.run("out")
+		w.wantEqual(w.remote.Tag("team/app", tag), newer.Digest)
+	})
+}
+
+func TestCopiedTagsRevertNoTargetOfALaterRule(t *testing.T) {
+	withMirrorRig(t, plainRegistry, func(w *mirrorRig) {
+		importer := transfer.New(transfer.Config{
+			Source: transfer.Remote(w.clientOf(w.builder)), Target: transfer.Remote(transfer.ForJob(w.registry, meta.JobImport)),
+			PushTime: func(context.Context, transfer.Image, transfer.Manifest) (*metav1.PushTime, error) {
+				return &metav1.PushTime{Basis: metav1.PushBasis_PUSH_BASIS_UNKNOWN}, nil
+			},
+		})
+		copyAsStable := func(im remotetest.Image) {
+			_, err := importer.Copy(w.t.Context(),
+				transfer.Image{From: "studio", To: "team/app", Digest: metatest.Digest(im.Digest), Tag: "stable", Overwrite: true})
+			w.must(err)
+		}
+		old := w.image("old")
+		sbom := remote.FallbackTag(old.Digest) + ".sbom"
+		w.builder.AddImage("studio", sbom, []byte("old SBOM"))
+		copyAsStable(old)
+		w.publish(old, "team/app", "v1")
+		newer, newerSBOM := w.remote.AddImage("team/app", "stable", []byte("newer")), w.remote.AddImage("team/app", sbom, []byte("newer SBOM"))
+		w.create("out", pushRule("**", "far:", overwriteAlways, withEvents))
+		w.wantEqual(w.run("out").GetKept(), 1)
+		w.wantEqual(w.remote.Tag("team/app", "stable"), newer.Digest)
+		w.wantEqual(w.remote.Tag("team/app", sbom), newerSBOM.Digest)
+
+		later := w.image("later")
+		copyAsStable(later)
+		w.run("out")
+		w.wantEqual(w.remote.Tag("team/app", "stable"), later.Digest)
+	})
 }

@@ -24,7 +24,11 @@ var (
 // planSignatures compares two different values of a cosign tag. It returns the union to write, or nil to write the source's value.
 // An error that matches transfer.ErrDiffers means that the target keeps its value.
 func (p *pair) planSignatures(ctx context.Context, r route, tag string, from, to tagValue) (*meta.SignatureUnion, error) {
-	key := comparison{from.digest, to.digest, p.replaces(r, from, to)}
+	keep, err := p.keepsTarget(ctx, r, tag, from, to)
+	if err != nil {
+		return nil, err
+	}
+	key := comparison{from.digest, to.digest, !keep}
 	switch isList := meta.IsSignatureList(tag); {
 	case !isList && key.replaces:
 		return nil, nil

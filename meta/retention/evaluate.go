@@ -37,7 +37,7 @@ type Tag struct {
 	// the import, and only Date, the wall time of the last push to either registry, gives the tag's age.
 	Adopted bool
 	Date    int64
-	// Pulled is the time of the image's last pull, or Never.
+	// Pulled is the time of the image's last pull, or Never. It is negative for an imported pull that precedes the cluster.
 	Pulled int64
 	// Origin is the wall time of the original push, and PulledWall is the wall time of Pulled. They decide the order for the rules
 	// that keep N tags. If Origin is 0, Revision, Pushed and Pulled decide it.

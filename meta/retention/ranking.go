@@ -25,7 +25,14 @@ func byPush(t *Tag) (int64, bool) {
 func byDate(t *Tag) (int64, bool) { return t.Date, !t.Undated }
 
 // byPull orders by the last pull.
-func byPull(t *Tag) (int64, bool) { return t.Pulled, t.Pulled != Never }
+func byPull(t *Tag) (int64, bool) {
+	// Ranks must not be negative, and the time of an imported pull can be.
+	const offset = 1 << 62
+	if t.Pulled == Never {
+		return Never, false
+	}
+	return offset + t.Pulled, true
+}
 
 // byUse orders by the last pull or the push, whichever is later. Importing or copying a tag does not count as a push.
 func byUse(t *Tag) (int64, bool) {

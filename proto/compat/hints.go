@@ -24,6 +24,10 @@ var hints = map[protoreflect.FullName]bool{
 	"pontoon.admin.v1.ApplyObjectsRequest.review":         true,
 	"pontoon.admin.v1.ApplyObjectsRequest.skip_conflicts": true,
 
+	// The CLI sets these by default. Without them, a node keeps the imported CLI secrets and the groups of logins.
+	"pontoon.admin.v1.HarborCredential.groups_issued": true,
+	"pontoon.admin.v1.HarborCredential.idle_since":    true,
+
 	// This field is output only, and a client may send a listed object back.
 	"pontoon.admin.v1.Object.stopped": true,
 

@@ -123,6 +123,9 @@ func TestHarborComparisonFindsPlantedAccessDifferences(t *testing.T) {
 		t.Errorf("got new secrets of %s", got)
 	}
 
+	r.do("robot rotate shop/ci --overlap 7d")
+	r.wantNew(flags, "login-revoked robot:shop/ci: expires 2100-01-01T00:00:00Z / expires …")
+
 	r.do("project member add team user:bob --role admin", "project member add team user:alice --role developer")
 	r.wantNew(flags,
 		"permission-missing user:alice: administer team/** / -",

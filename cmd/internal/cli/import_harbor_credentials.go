@@ -67,7 +67,7 @@ dump changes nothing. If some credentials cannot be imported, the command import
 	flags.StringVar(&c.oidcSuffix, "oidc-suffix", "", "name OIDC users NAME@`ISSUER`, as in the access files (default: by email address)")
 	flags.Var(newDurationFlag(&c.lifetime, 90*24*time.Hour), "cli-secret-lifetime", "how long CLI secrets stay valid after this import")
 	flags.Var(newDurationFlag(&c.maxIdle, 30*24*time.Hour), "cli-secret-max-idle",
-		"skip a CLI secret if its user has not used Harbor for this long")
+		"skip the CLI secret of a user who has not used Harbor for this long; an imported one expires, unless it is in use here")
 	flags.StringVar(&c.source, "source", "harbor", "a `NAME` for this Harbor, if you import several")
 	flags.BoolVar(&c.allowOlder, "allow-older", false, "accept a dump that is older than an imported one")
 	flags.BoolVar(&c.dryRun, "dry-run", false, "show what would be imported without changing anything")

@@ -221,9 +221,14 @@ func TestCLISecretOfAnIdleHarborUserIsSkipped(t *testing.T) {
 	r.wantLogin("oona", secret, http.StatusOK)
 	r.signIn("newcomer", "omar@example.com", http.StatusUnauthorized)
 
-	// After the switch, all users are idle in Harbor.
-	r.expect(r.dump("oidc"), importOIDCSecrets+"1s", exitFailure, "0 updated, 0 revoked")
-	r.wantLogin("oona", secret, http.StatusOK)
+	const compare = "import harbor compare HARBOR --only access"
+	r.expect("", compare, exitFailure, "unverified +user:oona@.*the CLI secret works even if the user has left")
+	if out, _ := r.pipe("", compare+" --exclude-account oidc_auth"); strings.Contains(out, "has left") {
+		t.Errorf("got %s", out)
+	}
+
+	r.expect(r.dump("oidc"), importOIDCSecrets+"1ns", exitFailure, "4 updated, 0 revoked")
+	r.wantLogin("oona", secret, http.StatusUnauthorized)
 }
 
 func TestHarborsOIDCUsersAreFoundBySubject(t *testing.T) {

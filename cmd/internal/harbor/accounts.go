@@ -45,12 +45,17 @@ type Group struct {
 	Row
 	Name string `json:"group_name"`
 	// DN identifies an LDAP group, whose Name is only a label.
-	DN string `json:"ldap_group_dn"`
+	DN   string `json:"ldap_group_dn"`
+	Type int    `json:"group_type"`
 }
 
-// Groups returns all groups.
+// groupTypes maps an authentication mode to the Type of the groups that its logins match. The other modes have no groups.
+var groupTypes = map[string]int{AuthLDAP: 1, "http_auth": 2, AuthOIDC: 3}
+
+// Groups returns the groups of the current authentication mode. Harbor also lists those of a former mode, whose roles have no effect.
 func (c *Client) Groups(ctx context.Context) ([]Group, error) {
-	return List[Group](ctx, c, "/usergroups")
+	groups, err := List[Group](ctx, c, "/usergroups")
+	return slices.DeleteFunc(groups, func(g Group) bool { return g.Type != groupTypes[c.Settings.AuthMode.Value] }), err
 }
 
 // Role is the role of a project's member.

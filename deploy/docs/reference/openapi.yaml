@@ -6218,8 +6218,12 @@ components:
           type: string
         groups:
           type: array
-          description: 'For a CLI secret: the user''s groups until the first login through the issuer.'
+          description: 'For a CLI secret: the groups in the user''s last ID token.'
           items: {type: string}
+        groupsIssued:
+          type: string
+          format: date-time
+          description: 'For a CLI secret: when that token was issued. Its groups replace those of an earlier login through the issuer.'
         hash:
           type: string
           description: 'For a password or robot: the hash in hex, and its salt.'
@@ -6227,6 +6231,10 @@ components:
           type: string
           format: int64
           description: Harbor's ID of the user or robot.
+        idleSince:
+          type: string
+          format: date-time
+          description: 'For a CLI secret without `secret`: the user has not been active in Harbor since this time, and may have left. An imported secret expires, unless it was used in this registry since then.'
         kind:
           type: string
           description: One of password (of a local user), robot or cli-secret (of an OIDC user).
@@ -6240,7 +6248,7 @@ components:
           type: string
         secret:
           type: string
-          description: 'For a CLI secret: the decrypted secret. If empty, an imported secret stays unchanged.'
+          description: 'For a CLI secret: the decrypted secret. If empty, an imported secret stays unchanged, except with `idle_since`.'
         subiss:
           type: string
           description: 'For a CLI secret: the OIDC subject, directly followed by the URL of an issuer in auth.oidc.'

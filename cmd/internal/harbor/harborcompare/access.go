@@ -191,7 +191,12 @@ func (a accessComparison) compareLogin(h *account, p *adminv1.AccountPermissions
 		a.differs(h, loginRevoked, active, "credential is "+credential.GetState())
 	case h.kind == kindPassword && a.localUsers[h.subject].GetSecondFactor() != "none":
 		a.differs(h, loginRevoked, active, "needs a second factor")
-	case h.kind == kindRobot && formatExpiry(h.expires) != formatExpiry(expires):
+	case h.kind == kindCLISecret && !slices.Contains(a.ExcludeAccounts, harbor.AuthOIDC):
+		a.differs(h, unverified, "", "the CLI secret works even if the user has left, which only the OIDC provider knows")
+	case h.kind != kindRobot, formatExpiry(h.expires) == formatExpiry(expires):
+	case !expires.IsZero() && (h.expires.IsZero() || expires.Before(h.expires)): // as during the overlap of a rotation
+		a.differs(h, loginRevoked, formatExpiry(h.expires), formatExpiry(expires))
+	default:
 		a.differs(h, loginDifferent, formatExpiry(h.expires), formatExpiry(expires))
 	}
 	if len(p.GetFrom()) > 0 {

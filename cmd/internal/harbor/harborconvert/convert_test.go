@@ -196,10 +196,20 @@ func TestReplicationKeepsTheNamesAtTheTarget(t *testing.T) {
 	}
 }
 
-func TestTagsThatOnlyAPullKeptAreListed(t *testing.T) {
+func TestRetentionByPullsIsReported(t *testing.T) {
 	h := harbortest.Start(t, "main")
 	h.Edit("/retentions/2", "latestPushedK", "latestPulledN")
-	convert(t, h).wantNote(lostTags, "team/app:dev-1", "team/app:dev-2")
+	c := convert(t, h)
+	c.wantNote(pullRetention, "shop", "team")
+	c.wantNote(lostTags, "team/app:dev-1")
+}
+
+func TestGroupsOfAFormerModeGetNoRoles(t *testing.T) {
+	h := harbortest.Start(t, "oidc")
+	h.Edit("/usergroups?"+firstPage, `"group_type":3,"id":1`, `"group_type":1,"id":1,"ldap_group_dn":"cn=developers,dc=example,dc=com"`)
+	c := convert(t, h)
+	c.want("!group:developers", "group:/org/qa")
+	c.wantNote(unknownMember, "team/developers")
 }
 
 func TestChangedPrefixAndUnusualText(t *testing.T) {

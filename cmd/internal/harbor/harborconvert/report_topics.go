@@ -52,7 +52,7 @@ var (
 		"If Pontoon has other projects, replace ** with their own projects."}
 	firstRun = &topic{Wider,
 		"These replication rules first copy all existing tags. Harbor copied only new pushes.",
-		"Tags that were not imported in place can replace newer ones at the target. To review a rule first, add 'paused: true' to it."}
+		"Tags that were pushed to Pontoon can replace newer ones at the target. To review a rule first, add 'paused: true' to it."}
 	signatures = &topic{Wider,
 		"These projects no longer require signatures. Harbor accepted any signature, and Pontoon needs a signer.",
 		"Add the signers and a signature policy with `pontoon policy apply`."}
@@ -116,7 +116,10 @@ var (
 		"Test each with `pontoon replication run`. If it fails, list the repositories in Harbor's filter, as in vendor/{db,web}."}
 	lostTags = &topic{Action,
 		"Once retention is active, Pontoon would delete these tags, which Harbor would keep.",
-		"Add keep rules. Harbor keeps all tags of a retained image, and Pontoon does not know Harbor's pulls."}
+		"Add keep rules. Harbor keeps all tags of a retained image, and Pontoon decides for each tag."}
+	pullRetention = &topic{Action,
+		"The retention rules of these projects keep images by their pulls. Only an import in place carries over Harbor's pulls.",
+		"If you copy the images instead, add keep rules for the images in use before you activate retention."}
 	remotePassword = &topic{Action,
 		"These remotes need their passwords before the settings can be applied.",
 		"Import the credentials with Harbor's key file, or add 'password: {env: NAME}' in settings/registry.yml."}
@@ -161,8 +164,8 @@ var (
 		"Docker Content Trust signatures, which are in Notary's database.",
 		"Sign the images again with cosign or Notation. Clients must unset DOCKER_CONTENT_TRUST."}
 	unknownMember = &topic{Omitted,
-		"Members whose account or role is unknown or ambiguous.",
-		"Repeat the import, or add them with `pontoon project member add`."}
+		"Members whose account or role is unknown or ambiguous, and groups of a former authentication mode, which Harbor ignores.",
+		"If a member has access in Harbor, repeat the import, or add the member with `pontoon project member add`."}
 	robotLosses = &topic{Omitted,
 		"Permissions of robots that fit no role without allowing more.",
 		"If a robot needs them, give it a higher role with `pontoon project member add`."}

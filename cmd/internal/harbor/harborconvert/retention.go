@@ -89,6 +89,9 @@ func (p *part) convertRetention(ctx context.Context, repositories []harbor.Repos
 		Name: inactiveRule, Repositories: []string{policy.ProjectPattern(p.project.Name)}, Tags: []string{"*"}, KeepAlways: true,
 	}))
 	p.note(inactiveRetention, p.project.Name)
+	if slices.ContainsFunc(r.converted.GetRules(), retention.AsksPulls) {
+		p.note(pullRetention, p.project.Name)
+	}
 	for _, repository := range repositories {
 		if len(retention.For(r.converted, repository.Name)) == 0 {
 			continue
@@ -114,7 +117,7 @@ func isProtected(protections []*metav1.Protection, repository, tag string) bool 
 }
 
 // lostTags returns the tags that Harbor would keep now, and that Pontoon would delete right after their import: with Harbor's order
-// of pushes, but without its pulls.
+// of pushes and pulls.
 func (r retentionPolicy) lostTags(repository string, artifacts []harbor.Artifact, now time.Time) (lost []string) {
 	rules, kept := retention.For(r.converted, repository), map[string]bool{}
 	for _, rule := range rules {
@@ -126,12 +129,16 @@ func (r retentionPolicy) lostTags(repository string, artifacts []harbor.Artifact
 	}
 	var tags []*retention.Tag
 	for _, a := range artifacts {
+		pulled := int64(retention.Never)
+		if last := lastPull(a); last > 0 {
+			pulled = time.UnixMilli(last).UnixNano()
+		}
 		for _, tag := range a.Tags {
 			kept[a.Digest] = kept[a.Digest] || tag.Immutable
 			if meta.SubjectOfTag(tag.Name) == "" {
 				tags = append(tags, &retention.Tag{
 					Name: tag.Name, Image: a.Digest, Type: a.Type,
-					Pushed: now.UnixNano(), Origin: tag.Pushed.UnixNano(), Pulled: retention.Never,
+					Pushed: now.UnixNano(), Origin: tag.Pushed.UnixNano(), Pulled: pulled, PulledWall: pulled,
 				})
 			}
 		}
@@ -143,6 +150,15 @@ func (r retentionPolicy) lostTags(repository string, artifacts []harbor.Artifact
 		}
 	}
 	return lost
+}
+
+// lastPull returns the time of the last pull of an artifact or one of its tags, in Unix milliseconds. It is negative if there was none.
+func lastPull(a harbor.Artifact) int64 {
+	last := a.Pulled.UnixMilli()
+	for _, tag := range a.Tags {
+		last = max(last, tag.Pulled.UnixMilli())
+	}
+	return last
 }
 
 // candidate is an artifact with the time by which a rule of Harbor ranks it, in Unix milliseconds.
@@ -157,10 +173,10 @@ func retainedByHarbor(rule harbor.Rule, converted *metav1.RetentionRule, artifac
 	untagged := selectsUntagged(rule.Tags[0])
 	for _, a := range artifacts {
 		selected := len(a.Tags) == 0 && untagged
-		pushed, pulled := a.Pushed.UnixMilli(), a.Pulled.UnixMilli()
+		pushed, pulled := a.Pushed.UnixMilli(), lastPull(a)
 		for _, tag := range a.Tags {
 			selected = selected || retention.Names(converted, tag.Name)
-			pushed, pulled = max(pushed, tag.Pushed.UnixMilli()), max(pulled, tag.Pulled.UnixMilli())
+			pushed = max(pushed, tag.Pushed.UnixMilli())
 		}
 		switch {
 		case !selected:

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/go-jose/go-jose/v4/jwt"
+	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/pontoon-registry/pontoon/cmd/internal/harbor"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
@@ -84,7 +85,7 @@ func (d *Dump) isLocal(u user) bool {
 	return mode == harbor.AuthDatabase
 }
 
-// addCLISecret adds a skipped credential without its secret, so that an earlier import of it is not revoked.
+// addCLISecret adds a skipped credential without its secret, so that a later import can still renew it.
 func (d *Dump) addCLISecret(c *Credentials, u *adminv1.HarborCredential, key *Key, suffix string, activeSince time.Time) {
 	stored := d.oidcUsers[u.GetId()]
 	credential := &adminv1.HarborCredential{
@@ -102,6 +103,9 @@ func (d *Dump) addCLISecret(c *Credentials, u *adminv1.HarborCredential, key *Ke
 	}
 	// Harbor keeps the users who have left, but rejects their secrets once the provider no longer refreshes their tokens.
 	expiry, claims := readToken(key, stored.token)
+	if expiry.Before(activeSince) {
+		credential.IdleSince = timestamppb.New(activeSince)
+	}
 	if expiry.IsZero() {
 		c.skip("cli-secret", u.GetName(), "Harbor has no valid OIDC token for the user, who must sign in to Harbor again")
 		return
@@ -112,6 +116,10 @@ func (d *Dump) addCLISecret(c *Credentials, u *adminv1.HarborCredential, key *Ke
 		return
 	}
 	credential.Secret, credential.Groups = secret, d.groupsOf(claims)
+	var issued jwt.NumericDate
+	if json.Unmarshal(claims["iat"], &issued) == nil {
+		credential.GroupsIssued = timestamppb.New(issued.Time())
+	}
 	groupsClaim := d.settings["oidc_groups_claim"]
 	if groupsClaim != "" && claims[groupsClaim] == nil {
 		c.WithoutGroups = append(c.WithoutGroups, u.GetName())

@@ -241,3 +241,15 @@ func TestUnescape(t *testing.T) {
 		}
 	}
 }
+
+func TestCLISecretsHaveTheDatesOfTheirTokens(t *testing.T) {
+	c, err := credentialsOf(t, fixture(t, "oidc.sql"), fixture(t, "secretkey"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, a := range c.Accounts {
+		if a.GetKind() == "cli-secret" && (a.GetGroupsIssued().GetSeconds() <= 0 || a.GetIdleSince() != nil) {
+			t.Errorf("%s: got %v and %v", a.GetName(), a.GetGroupsIssued(), a.GetIdleSince())
+		}
+	}
+}

@@ -48,12 +48,17 @@ type HarborCredential struct {
 	Expires *timestamppb.Timestamp `protobuf:"bytes,11,opt,name=expires,proto3" json:"expires,omitempty"`
 	// For a robot. An import disables robots, but never enables one.
 	Disabled bool `protobuf:"varint,12,opt,name=disabled,proto3" json:"disabled,omitempty"`
-	// For a CLI secret: the decrypted secret. If empty, an imported secret stays unchanged.
+	// For a CLI secret: the decrypted secret. If empty, an imported secret stays unchanged, except with `idle_since`.
 	Secret string `protobuf:"bytes,13,opt,name=secret,proto3" json:"secret,omitempty"`
 	// For a CLI secret: the OIDC subject, directly followed by the URL of an issuer in auth.oidc.
 	Subiss string `protobuf:"bytes,14,opt,name=subiss,proto3" json:"subiss,omitempty"`
-	// For a CLI secret: the user's groups until the first login through the issuer.
-	Groups        []string `protobuf:"bytes,15,rep,name=groups,proto3" json:"groups,omitempty"`
+	// For a CLI secret: the groups in the user's last ID token.
+	Groups []string `protobuf:"bytes,15,rep,name=groups,proto3" json:"groups,omitempty"`
+	// For a CLI secret: when that token was issued. Its groups replace those of an earlier login through the issuer.
+	GroupsIssued *timestamppb.Timestamp `protobuf:"bytes,16,opt,name=groups_issued,json=groupsIssued,proto3" json:"groups_issued,omitempty"`
+	// For a CLI secret without `secret`: the user has not been active in Harbor since this time, and may have left. An imported secret
+	// expires, unless it was used in this registry since then.
+	IdleSince     *timestamppb.Timestamp `protobuf:"bytes,17,opt,name=idle_since,json=idleSince,proto3" json:"idle_since,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -189,6 +194,20 @@ func (x *HarborCredential) GetSubiss() string {
 func (x *HarborCredential) GetGroups() []string {
 	if x != nil {
 		return x.Groups
+	}
+	return nil
+}
+
+func (x *HarborCredential) GetGroupsIssued() *timestamppb.Timestamp {
+	if x != nil {
+		return x.GroupsIssued
+	}
+	return nil
+}
+
+func (x *HarborCredential) GetIdleSince() *timestamppb.Timestamp {
+	if x != nil {
+		return x.IdleSince
 	}
 	return nil
 }
@@ -683,7 +702,7 @@ var File_pontoon_admin_v1_credential_proto protoreflect.FileDescriptor
 
 const file_pontoon_admin_v1_credential_proto_rawDesc = "" +
 	"\n" +
-	"!pontoon/admin/v1/credential.proto\x12\x10pontoon.admin.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xba\x03\n" +
+	"!pontoon/admin/v1/credential.proto\x12\x10pontoon.admin.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xb6\x04\n" +
 	"\x10HarborCredential\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x18\n" +
@@ -700,7 +719,10 @@ const file_pontoon_admin_v1_credential_proto_rawDesc = "" +
 	"\bdisabled\x18\f \x01(\bR\bdisabled\x12\x16\n" +
 	"\x06secret\x18\r \x01(\tR\x06secret\x12\x16\n" +
 	"\x06subiss\x18\x0e \x01(\tR\x06subiss\x12\x16\n" +
-	"\x06groups\x18\x0f \x03(\tR\x06groups\"\xb6\x02\n" +
+	"\x06groups\x18\x0f \x03(\tR\x06groups\x12?\n" +
+	"\rgroups_issued\x18\x10 \x01(\v2\x1a.google.protobuf.TimestampR\fgroupsIssued\x129\n" +
+	"\n" +
+	"idle_since\x18\x11 \x01(\v2\x1a.google.protobuf.TimestampR\tidleSince\"\xb6\x02\n" +
 	"\x18ImportCredentialsRequest\x12\x16\n" +
 	"\x06source\x18\x01 \x01(\tR\x06source\x12D\n" +
 	"\vcredentials\x18\x02 \x03(\v2\".pontoon.admin.v1.HarborCredentialR\vcredentials\x12&\n" +
@@ -777,23 +799,25 @@ var file_pontoon_admin_v1_credential_proto_goTypes = []any{
 var file_pontoon_admin_v1_credential_proto_depIdxs = []int32{
 	8,  // 0: pontoon.admin.v1.HarborCredential.updated:type_name -> google.protobuf.Timestamp
 	8,  // 1: pontoon.admin.v1.HarborCredential.expires:type_name -> google.protobuf.Timestamp
-	0,  // 2: pontoon.admin.v1.ImportCredentialsRequest.credentials:type_name -> pontoon.admin.v1.HarborCredential
-	9,  // 3: pontoon.admin.v1.ImportCredentialsRequest.cli_secret_lifetime:type_name -> google.protobuf.Duration
-	3,  // 4: pontoon.admin.v1.ImportCredentialsResponse.outcomes:type_name -> pontoon.admin.v1.CredentialOutcome
-	6,  // 5: pontoon.admin.v1.ListImportedCredentialsResponse.credentials:type_name -> pontoon.admin.v1.ImportedCredential
-	7,  // 6: pontoon.admin.v1.ListImportedCredentialsResponse.totals:type_name -> pontoon.admin.v1.ListImportedCredentialsResponse.TotalsEntry
-	8,  // 7: pontoon.admin.v1.ImportedCredential.imported:type_name -> google.protobuf.Timestamp
-	8,  // 8: pontoon.admin.v1.ImportedCredential.last_used:type_name -> google.protobuf.Timestamp
-	8,  // 9: pontoon.admin.v1.ImportedCredential.expires:type_name -> google.protobuf.Timestamp
-	1,  // 10: pontoon.admin.v1.CredentialService.ImportCredentials:input_type -> pontoon.admin.v1.ImportCredentialsRequest
-	4,  // 11: pontoon.admin.v1.CredentialService.ListImportedCredentials:input_type -> pontoon.admin.v1.ListImportedCredentialsRequest
-	2,  // 12: pontoon.admin.v1.CredentialService.ImportCredentials:output_type -> pontoon.admin.v1.ImportCredentialsResponse
-	5,  // 13: pontoon.admin.v1.CredentialService.ListImportedCredentials:output_type -> pontoon.admin.v1.ListImportedCredentialsResponse
-	12, // [12:14] is the sub-list for method output_type
-	10, // [10:12] is the sub-list for method input_type
-	10, // [10:10] is the sub-list for extension type_name
-	10, // [10:10] is the sub-list for extension extendee
-	0,  // [0:10] is the sub-list for field type_name
+	8,  // 2: pontoon.admin.v1.HarborCredential.groups_issued:type_name -> google.protobuf.Timestamp
+	8,  // 3: pontoon.admin.v1.HarborCredential.idle_since:type_name -> google.protobuf.Timestamp
+	0,  // 4: pontoon.admin.v1.ImportCredentialsRequest.credentials:type_name -> pontoon.admin.v1.HarborCredential
+	9,  // 5: pontoon.admin.v1.ImportCredentialsRequest.cli_secret_lifetime:type_name -> google.protobuf.Duration
+	3,  // 6: pontoon.admin.v1.ImportCredentialsResponse.outcomes:type_name -> pontoon.admin.v1.CredentialOutcome
+	6,  // 7: pontoon.admin.v1.ListImportedCredentialsResponse.credentials:type_name -> pontoon.admin.v1.ImportedCredential
+	7,  // 8: pontoon.admin.v1.ListImportedCredentialsResponse.totals:type_name -> pontoon.admin.v1.ListImportedCredentialsResponse.TotalsEntry
+	8,  // 9: pontoon.admin.v1.ImportedCredential.imported:type_name -> google.protobuf.Timestamp
+	8,  // 10: pontoon.admin.v1.ImportedCredential.last_used:type_name -> google.protobuf.Timestamp
+	8,  // 11: pontoon.admin.v1.ImportedCredential.expires:type_name -> google.protobuf.Timestamp
+	1,  // 12: pontoon.admin.v1.CredentialService.ImportCredentials:input_type -> pontoon.admin.v1.ImportCredentialsRequest
+	4,  // 13: pontoon.admin.v1.CredentialService.ListImportedCredentials:input_type -> pontoon.admin.v1.ListImportedCredentialsRequest
+	2,  // 14: pontoon.admin.v1.CredentialService.ImportCredentials:output_type -> pontoon.admin.v1.ImportCredentialsResponse
+	5,  // 15: pontoon.admin.v1.CredentialService.ListImportedCredentials:output_type -> pontoon.admin.v1.ListImportedCredentialsResponse
+	14, // [14:16] is the sub-list for method output_type
+	12, // [12:14] is the sub-list for method input_type
+	12, // [12:12] is the sub-list for extension type_name
+	12, // [12:12] is the sub-list for extension extendee
+	0,  // [0:12] is the sub-list for field type_name
 }
 
 func init() { file_pontoon_admin_v1_credential_proto_init() }

@@ -162,9 +162,11 @@ type AdoptManifest struct {
 	// The fields parsed from the body, without pushed and confirmed.
 	Facts *Manifest `protobuf:"bytes,2,opt,name=facts,proto3" json:"facts,omitempty"`
 	// Empty if the body is one of the blobs.
-	Body          []byte       `protobuf:"bytes,3,opt,name=body,proto3" json:"body,omitempty"`
-	Date          int64        `protobuf:"varint,4,opt,name=date,proto3" json:"date,omitempty"`
-	Blobs         []*AdoptBlob `protobuf:"bytes,5,rep,name=blobs,proto3" json:"blobs,omitempty"`
+	Body  []byte       `protobuf:"bytes,3,opt,name=body,proto3" json:"body,omitempty"`
+	Date  int64        `protobuf:"varint,4,opt,name=date,proto3" json:"date,omitempty"`
+	Blobs []*AdoptBlob `protobuf:"bytes,5,rep,name=blobs,proto3" json:"blobs,omitempty"`
+	// The date of the last pull from the source registry. Only for a manifest that exists. Since version 12.
+	Pulled        int64 `protobuf:"varint,6,opt,name=pulled,proto3" json:"pulled,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -232,6 +234,13 @@ func (x *AdoptManifest) GetBlobs() []*AdoptBlob {
 		return x.Blobs
 	}
 	return nil
+}
+
+func (x *AdoptManifest) GetPulled() int64 {
+	if x != nil {
+		return x.Pulled
+	}
+	return 0
 }
 
 // AdoptBlob is an object in the legacy store that the repository may read.
@@ -463,13 +472,14 @@ const file_pontoon_meta_v1_adopt_content_proto_rawDesc = "" +
 	"\x06forget\x18\x05 \x03(\fR\x06forget\"=\n" +
 	"\vRegainBlobs\x12\x14\n" +
 	"\x05store\x18\x01 \x01(\tR\x05store\x12\x18\n" +
-	"\adigests\x18\x02 \x03(\fR\adigests\"\xb2\x01\n" +
+	"\adigests\x18\x02 \x03(\fR\adigests\"\xca\x01\n" +
 	"\rAdoptManifest\x12\x16\n" +
 	"\x06digest\x18\x01 \x01(\fR\x06digest\x12/\n" +
 	"\x05facts\x18\x02 \x01(\v2\x19.pontoon.meta.v1.ManifestR\x05facts\x12\x12\n" +
 	"\x04body\x18\x03 \x01(\fR\x04body\x12\x12\n" +
 	"\x04date\x18\x04 \x01(\x03R\x04date\x120\n" +
-	"\x05blobs\x18\x05 \x03(\v2\x1a.pontoon.meta.v1.AdoptBlobR\x05blobs\"I\n" +
+	"\x05blobs\x18\x05 \x03(\v2\x1a.pontoon.meta.v1.AdoptBlobR\x05blobs\x12\x16\n" +
+	"\x06pulled\x18\x06 \x01(\x03R\x06pulled\"I\n" +
 	"\tAdoptBlob\x12\x16\n" +
 	"\x06digest\x18\x01 \x01(\fR\x06digest\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\tR\x03key\x12\x12\n" +
