@@ -114,3 +114,32 @@ func (r *Recovery) stage(store *kv.Store, load func(*kv.Store) error) (_ *metav1
 	_, archived, err := readTimelines(staged)
 	return w, archived, errors.Join(err, staged.SetWitness(w))
 }
+
+// Clock returns the index, wall time and time of the last revocation that the state will have once its log is applied. It omits
+// a recovery that has not been applied. isRevocation recognizes the entries that revoke access by their wall time.
+func (r *Recovery) Clock(isRevocation func(wall int64) bool) (*metav1.Clock, error) {
+	applied, _, err := readTimelines(r.state)
+	if err != nil {
+		return nil, err
+	}
+	end, continued, err := r.findRecovery()
+	if err != nil {
+		return nil, err
+	}
+	if continued {
+		end = r.LastIndex
+	}
+	clock := &metav1.Clock{Index: end, WallTime: applied.GetWallTime(), RevokedWallTime: applied.GetRevokedWallTime()}
+	for index := r.Applied + 1; index <= end; index++ {
+		_, entry, err := r.readEntry(index)
+		if err != nil {
+			return nil, err
+		}
+		wall := entry.GetWallTime()
+		clock.WallTime = max(clock.GetWallTime(), wall)
+		if isRevocation(wall) {
+			clock.RevokedWallTime = max(clock.GetRevokedWallTime(), wall)
+		}
+	}
+	return clock, nil
+}

@@ -172,3 +172,18 @@ func TestReplayRecognizesASnapshotOfACloneWithoutItsSegments(t *testing.T) {
 		}
 	}
 }
+
+func TestTheClockOfARecoveryIncludesUnappliedEntries(t *testing.T) {
+	d := newYoungDisk(t)
+	for _, wall := range []int64{100, 200} {
+		data, err := ledger.EncodeEntry(0, wall, putNode("x", "later"))
+		d.check(err)
+		d.check(d.logs.StoreLog(&raft.Log{Index: d.LastIndex + 1, Term: d.LastTerm, Type: raft.LogCommand, Data: data}))
+		d.check(d.loadStanding())
+	}
+	d.check(d.Recover(time.Now()))
+	clock, err := d.Clock(func(wall int64) bool { return wall == 100 })
+	if err != nil || clock.GetIndex() != 5 || clock.GetWallTime() != 200 || clock.GetRevokedWallTime() != 100 {
+		t.Errorf("got %v, %v", clock, err)
+	}
+}

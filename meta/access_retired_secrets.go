@@ -45,6 +45,7 @@ func (t accounts) retire(s SecretItem) {
 	if t.tx.system.GetVersion() < version11 || !strings.HasPrefix(s.Subject, policy.KindRobot) {
 		return
 	}
+	t.tx.revokesAccess = true // A rotation with an overlap has no event for the secrets that it ends.
 	if t.tx.retiredSecret(s.ID).GetRevoked() == nil {
 		t.tx.put(nameKey(nil, rangeRetiredSecret, s.ID), &metav1.Secret{Revoked: s.GetRevoked()})
 	}

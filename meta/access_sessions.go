@@ -126,6 +126,7 @@ func (t sessions) end(c *metav1.EndSession) (*metav1.Result, error) {
 func (t sessions) endAll(subject string) {
 	for _, s := range t.list(subject) {
 		t.drop(s)
+		t.tx.revokesAccess = true
 	}
 }
 

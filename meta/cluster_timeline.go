@@ -37,7 +37,8 @@ func mayRevokeAccess(action metav1.Action) bool {
 		metav1.Action_ACTION_RESET_PASSWORD, metav1.Action_ACTION_SET_PASSWORD, metav1.Action_ACTION_ENROLL_TOTP,
 		metav1.Action_ACTION_SUSPEND_ACCOUNT, metav1.Action_ACTION_FORGET_ACCOUNT, metav1.Action_ACTION_MOVE_USER,
 		metav1.Action_ACTION_UPDATE_PROJECT, metav1.Action_ACTION_DELETE_PROJECT, metav1.Action_ACTION_SET_MEMBER,
-		metav1.Action_ACTION_REMOVE_MEMBER, metav1.Action_ACTION_REVOKE_SIGNATURES:
+		metav1.Action_ACTION_REMOVE_MEMBER, metav1.Action_ACTION_REVOKE_SIGNATURES, metav1.Action_ACTION_REVOKE_JOIN_TOKEN,
+		metav1.Action_ACTION_RENEW_RECOVERY_CODES, metav1.Action_ACTION_IMPORT_USER:
 		return true
 	}
 	return false

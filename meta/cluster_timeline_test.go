@@ -40,3 +40,17 @@ func TestTimelinesAndClientChanges(t *testing.T) {
 		expect(min(i+2, maxTimelines), index, 6)
 	}
 }
+
+func TestARotationWithAnOverlapIsARevocation(t *testing.T) {
+	l := newRobotTimeline(t)
+	l.do(raiseTo11, `raise_version {version: 12}`)
+	for i, options := range []string{"", "others_expire: 9000000000000000000"} {
+		l.do(issueTo("a/ci", "new"+options, options))
+		v := l.View()
+		clock, _, err := v.Timelines()
+		v.Close()
+		if err != nil || (clock.GetRevokedWallTime() != 0) != (i == 1) {
+			t.Errorf("%q: got %v, %v", options, clock, err)
+		}
+	}
+}

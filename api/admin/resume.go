@@ -22,12 +22,8 @@ type Sides interface {
 // ResumePlanner is implemented by the Members of a node that can detect an outdated state.
 type ResumePlanner interface {
 	// PlanResume returns the command that discards the cluster's other histories and describes what that loses, or nil if it has none.
+	// loss is empty if the command only ends a pause.
 	PlanResume(context.Context) (_ *metav1.ResumeWebhooks, loss string, err error)
-}
-
-// ReplicaInheritor is implemented by the Members of a node that can take over the replica of the cluster's predecessor.
-type ReplicaInheritor interface {
-	InheritReplica(context.Context)
 }
 
 // resumeService implements ResumeService.
@@ -55,8 +51,12 @@ func (r resumeService) GetPause(ctx context.Context, _ *adminv1.GetPauseRequest)
 		out.Waiting, err = describePausedJobs(v.View)
 		return err
 	})
+	var resume *metav1.ResumeWebhooks
 	if err == nil {
-		_, out.Loss, err = r.planResume(ctx)
+		resume, out.Loss, err = r.planResume(ctx)
+	}
+	if resume != nil && out.GetLoss() == "" {
+		out.Loss = "nothing, because no store shows another owner or history. `pontoon cluster resume` is enough"
 	}
 	if err != nil || !out.GetPaused() || r.sides == nil {
 		return out, err
@@ -125,18 +125,15 @@ func (r resumeService) ResumeCluster(ctx context.Context, req *adminv1.ResumeClu
 	if err != nil {
 		return nil, err
 	}
-	if cause != "" && !req.GetDiscardNewer() {
+	losesNothing := resume != nil && loss == ""
+	if cause != "" && !req.GetDiscardNewer() && !losesNothing {
 		return nil, meta.Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_CLUSTER,
 			"the cluster is outdated, and resuming it loses %s. `pontoon status` says how to avoid that. "+
 				"To accept the loss, run `pontoon cluster resume --discard-newer`", loss)
 	}
 	resume = cmp.Or(resume, &metav1.ResumeWebhooks{})
 	result, err := propose(ctx, r.ledger, &metav1.Command{Kind: &metav1.Command_ResumeWebhooks{ResumeWebhooks: resume}})
-	resumed := result.GetCount().GetRows() > 0
-	if node, ok := r.members.(ReplicaInheritor); ok && resumed {
-		node.InheritReplica(ctx)
-	}
-	return &adminv1.ResumeClusterResponse{Resumed: resumed}, err
+	return &adminv1.ResumeClusterResponse{Resumed: result.GetCount().GetRows() > 0}, err
 }
 
 // pauseAdvice returns a warning if the cluster is paused after a restore. It ignores read errors, which the caller's next

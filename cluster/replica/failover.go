@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/pontoon-registry/pontoon/blobs"
@@ -16,7 +17,7 @@ import (
 const (
 	// failoverOwner is the owner in the marker after a failover. No cluster has this ID, so none uses the store as its replica.
 	failoverOwner = "failover"
-	// FailoverCause is the cause of the pause after a failover (meta.View.Outdated). It must never change.
+	// FailoverCause starts the cause of the pause after a failover (meta.View.Outdated). It must never change.
 	FailoverCause  = "its standby site has taken over: push to that site"
 	failoverReason = "this cluster is read-only, because " + FailoverCause
 	// maxFailoverWrites limits the attempts to write the marker while the leader is writing it too.
@@ -100,7 +101,7 @@ func (m Marker) FailedOverTo(holder string, system *metav1.System) bool {
 func hasFailoverFreeze(v *meta.View) (bool, error) {
 	cause, _ := v.Outdated()
 	_, err := v.Paused()
-	return cause == FailoverCause, err
+	return strings.HasPrefix(cause, FailoverCause), err
 }
 
 // freezeIfFailedOver pauses the cluster if a standby site has taken the replica from this cluster (REPLICA-7). It then

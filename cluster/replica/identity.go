@@ -164,24 +164,6 @@ func (r *Replica) Claim(ctx context.Context) error {
 	return err
 }
 
-// Inherit takes the replica from the cluster's predecessor, for a command that is not about the replica. Unlike Claim, it fails
-// if the predecessor may be running, because this cluster may have been started on a copy of the primary store.
-func (r *Replica) Inherit(ctx context.Context) error {
-	t, err := r.newCommandTerm(ctx)
-	if err != nil {
-		return err
-	}
-	m, _, err := r.readMarker(ctx, false)
-	if err != nil || !m.belongsToPredecessor(t.system) {
-		return err
-	}
-	if m.isRecent() {
-		return errNotClaimed
-	}
-	_, _, err = r.claim(ctx, t.system, false, true)
-	return err
-}
-
 // deleteMarker deletes a marker from the replica, if this cluster owns the primary store.
 func (r *Replica) deleteMarker(ctx context.Context, name string) error {
 	if err := r.cfg.Owns(ctx); err != nil {

@@ -101,7 +101,7 @@ func TestADrillDoesNotTakeTheReplicaOfAnIdleCluster(t *testing.T) {
 		drill.must(`resume_webhooks {}`)
 		drill.lead()
 		time.Sleep(2 * maxHeartbeatInterval)
-		if drill.node.Inherit(t.Context()) == nil {
+		if drill.node.Claim(t.Context()) == nil {
 			t.Error("a command took the replica of an idle cluster")
 		}
 		drill.expectProblem("claim-replica")

@@ -200,7 +200,7 @@ func TestADrillDoesNotTakeTheReplica(t *testing.T) {
 		l := drill.push(10)
 		time.Sleep(2 * takeoverAfter)
 		drill.expectProblem("claim-replica")
-		if drill.node.Inherit(t.Context()) == nil || drill.node.Claim(t.Context()) == nil {
+		if drill.node.Claim(t.Context()) == nil {
 			t.Fatal("a command took the replica of a running cluster")
 		}
 		c.push(10)
@@ -232,7 +232,7 @@ func TestRestoredClustersCompareTheReplicaAndExpireTheirPredecessors(t *testing.
 			c.must(`resume_webhooks {}`)
 			c.lead()
 			time.Sleep(takeoverAfter)
-			check(t, c.node.Inherit(t.Context()))
+			check(t, c.node.Claim(t.Context()))
 			c.expectComplete(3 * untilCopied)
 			point = c.status().Complete.Index
 		}

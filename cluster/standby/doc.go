@@ -25,6 +25,7 @@
 //
 //   - A failover checks only the size of a layer, unless a pull has found it damaged.
 //   - The age of the state depends on the clocks of both sites.
-//   - Changes that had not reached the replica are lost in a failover, including revocations.
+//   - Changes that had not reached the replica are lost in a failover. If the replica records that they include a revocation, the
+//     failover requires [Options.KeepSecrets].
 //   - The state is loaded again at each start.
 package standby

@@ -25,6 +25,8 @@ type Options struct {
 	Preview bool `json:"preview"`
 	// Force continues although a failover has begun and has not finished, or although a planned failover would break images.
 	Force bool `json:"force"`
+	// KeepSecrets continues although the state is known to lack a revocation.
+	KeepSecrets bool `json:"keep_secrets,omitempty"`
 }
 
 // Report is the result of a failover or its preview.
@@ -91,6 +93,9 @@ func (s *Standby) beginFailover(ctx context.Context, o Options) (m replica.Marke
 	if _, err := s.catchUp(ctx, m); err != nil {
 		return m, err
 	}
+	if err := s.checkRevocations(ctx); errors.Is(err, errLacksRevocation) && !o.KeepSecrets {
+		return m, fmt.Errorf("the command has changed nothing: %w. If the primary site still runs, wait for the replica instead", err)
+	}
 	if !o.Force && m.Failover == nil {
 		if err := s.checkPlanned(ctx); err != nil {
 			return m, err
@@ -102,6 +107,34 @@ func (s *Standby) beginFailover(ctx context.Context, o Options) (m replica.Marke
 		err = fmt.Errorf("%w: if it has failed or that node is gone, run `pontoon standby failover --force`", err)
 	}
 	return m, err
+}
+
+var errLacksRevocation = errors.New("the replica's log lacks a change of access")
+
+// checkRevocations returns errLacksRevocation if a failover would undo a revocation, and another error if that is unknown.
+func (s *Standby) checkRevocations(ctx context.Context) error {
+	if s.cfg.MissingRevocation == nil {
+		return nil
+	}
+	v := s.current.View()
+	defer v.Close()
+	clock, _, _ := v.Timelines() // The next call returns the error.
+	system, err := v.System()
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	missing, err := s.cfg.MissingRevocation(ctx, system, clock.GetRevokedWallTime())
+	if missing != 0 {
+		return fmt.Errorf("%w at %s, so revoked credentials work again after a failover. "+
+			"Only `pontoon standby failover --keep-secrets` accepts that. Repeat recent revocations afterwards",
+			errLacksRevocation, time.Unix(0, missing).UTC().Format(time.RFC3339))
+	}
+	if err != nil {
+		return fmt.Errorf("cannot check for later revocations: %w", err)
+	}
+	return nil
 }
 
 // checkPlanned returns an error if a planned failover would break images that the primary site can still repair. A failover
@@ -161,6 +194,9 @@ func (s *Standby) finishFailover(ctx context.Context, m replica.Marker, preview 
 		return nil, err
 	}
 	report := &Report{Warnings: append([]string{}, warnings...)}
+	if err := s.checkRevocations(ctx); err != nil {
+		report.Warnings = append(report.Warnings, err.Error())
+	}
 	v := s.current.View()
 	defer v.Close()
 	system, err := v.System()

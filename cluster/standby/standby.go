@@ -42,7 +42,7 @@ var ErrReadOnly = meta.Refuse(metav1.Kind_KIND_UNSUPPORTED, metav1.Noun_NOUN_FRE
 
 var errIncomplete = withAdvice("the replica is not complete yet", primaryAdvice)
 
-// Config configures a Standby. All fields are required.
+// Config configures a Standby. All fields except MissingRevocation are required.
 type Config struct {
 	// Layers, Objects and Archive are the replica store. Archive must decrypt encrypted backups.
 	Layers  blobs.Source
@@ -52,6 +52,9 @@ type Config struct {
 	// and returns an error if the store is not mounted.
 	Location, StoreName string
 	Prepare             func() error
+	// MissingRevocation returns the wall time of the last revocation that the store records and a state lacks, or 0. revoked is
+	// that of the state's last revocation.
+	MissingRevocation func(ctx context.Context, system *metav1.System, revoked int64) (int64, error)
 	// SecretIDs identifies the node's cluster secrets.
 	SecretIDs []string
 	// DataDir is the node's data directory, and Node is its name.

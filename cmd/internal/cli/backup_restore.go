@@ -194,7 +194,7 @@ type restoredSnapshot struct {
 	*backup.Loaded
 	from        *backup.Manifest
 	permissions *restoredPermissions
-	// heads is the latest state of the old cluster that the store records.
+	// heads is the latest state of the old cluster that its stores record.
 	heads outdated.Progress
 	// system is the system record of the new cluster.
 	system *metav1.System

@@ -21,20 +21,37 @@ const (
 	versionOfRevocationTime = 12
 )
 
+// readHeads reads the cluster's records of its latest state. Call it before reading the backups, because the cluster may still run.
+func (a *app) readHeads(ctx context.Context, c *config.Config, clusterID string) outdated.Progress {
+	heads, err := storage.ReadProgress(ctx, c, clusterID)
+	if err != nil {
+		_, _ = fmt.Fprintf(a.err, "warning: cannot check every store for later changes and revocations: %v\n", err)
+	}
+	return heads
+}
+
+// describeLaterChanges describes the changes that the heads show after the end of a state. It returns "" if there are none.
+func describeLaterChanges(heads outdated.Progress, state string, end backup.Position) string {
+	changed := backup.Position{Incarnation: heads.Incarnation, Index: heads.Changed.Index}
+	if heads.Changed.Time <= end.WallTime || changed.Compare(end) <= 0 {
+		return ""
+	}
+	return fmt.Sprintf("%s ends at %s (index %d), but the cluster accepted changes until %s. "+
+		"Look for intact data directories, or for another backup location", state, formatWallTime(end.WallTime), end.Index, heads.Changed)
+}
+
 // checkLaterChanges warns if the latest backup lacks changes that the heads show. It stops a start script, because members that are
 // only switched off may have them, unless they are the expected loss: the last seconds, or those of a single node without a log.
 func (a *app) checkLaterChanges(c *config.Config, heads outdated.Progress, l *backup.Loaded, unattended bool) error {
-	changed := backup.Position{Incarnation: heads.Incarnation, Index: heads.Changed.Index}
-	delay := time.Duration(heads.Changed.Time - l.WallTime)
-	if delay <= 0 || changed.Compare(backup.Position{Incarnation: l.System.GetIncarnation(), Index: l.Index}) <= 0 {
+	end := backup.Position{Incarnation: l.System.GetIncarnation(), Index: l.Index, WallTime: l.WallTime}
+	problem := describeLaterChanges(heads, "the backup", end)
+	if problem == "" {
 		return nil
 	}
-	problem := fmt.Sprintf("the backup ends at %s (index %d), but the cluster accepted changes until %s. "+
-		"Look for intact data directories, or for another backup location", formatWallTime(l.WallTime), l.Index, heads.Changed)
 	expected := c.Cluster.Alone()
 	if c.Backup.Log {
 		sameLeader := len(heads.Timelines) == 0 || heads.Timelines[len(heads.Timelines)-1].Index < l.Index
-		expected = sameLeader && delay < maxLogDelay
+		expected = sameLeader && time.Duration(heads.Changed.Time-l.WallTime) < maxLogDelay
 	}
 	if unattended && !expected {
 		err := fmt.Errorf("nothing was restored: %s. To lose those changes, repeat the command without --if-empty", problem)
@@ -46,8 +63,8 @@ func (a *app) checkLaterChanges(c *config.Config, heads outdated.Progress, l *ba
 
 // checkLaterRevocations returns an error if the cluster, or a cluster that has replaced it, may have revoked access after newest.
 func (a *app) checkLaterRevocations(ctx context.Context, source *snapshotSource, heads outdated.Progress, newest *backup.Loaded) error {
-	if heads.Incarnation >= newest.System.GetIncarnation() && heads.Revoked > newest.Revoked {
-		return fmt.Errorf("the backup lacks a change of access at %s", formatWallTime(heads.Revoked))
+	if missing := heads.MissingRevocation(newest.System, newest.Revoked); missing != 0 {
+		return fmt.Errorf("the backup lacks a change of access at %s", formatWallTime(missing))
 	}
 	id := newest.System.GetClusterId()
 	all, holder, err := source.listClusters(ctx)
@@ -84,9 +101,7 @@ func (a *app) loadForRestore(
 	ctx context.Context, c *config.Config, opts snapshotRestoreOptions, from *openedSnapshot, store *storage.OfflineStore, into *kv.Store,
 ) (r *restoredSnapshot, err error) {
 	r = &restoredSnapshot{from: from.Manifest()}
-	if r.heads, err = store.ReadProgress(ctx, r.from.ClusterID); err != nil { // first, because the cluster may still run
-		_, _ = fmt.Fprintf(a.err, "warning: cannot check whether the backup has the last changes: %v\n", err)
-	}
+	r.heads = a.readHeads(ctx, c, r.from.ClusterID)
 	if r.Loaded, err = from.load(ctx, into, a.startProgress()); err != nil {
 		return nil, opts.suggestReplicaCopy(from.source.cfg, r.from.ClusterID, err)
 	}

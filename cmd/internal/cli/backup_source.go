@@ -104,8 +104,23 @@ func (s *snapshotSource) notFoundError(ctx context.Context, sel backup.Selector,
 	}
 	defer func() { _ = first.Close() }() // nothing was written
 	m := first.Manifest()
-	return fmt.Errorf("%w for %s: there are %d, the oldest of index %d, %s, of cluster %s", backup.ErrNoSnapshot,
-		to, len(all), m.Index, time.Unix(0, m.WallTime).UTC().Format(time.RFC3339), m.ClusterID)
+	return fmt.Errorf("%w for %s: there are %d, the oldest of index %d, %s, of cluster %s%s", backup.ErrNoSnapshot,
+		to, len(all), m.Index, time.Unix(0, m.WallTime).UTC().Format(time.RFC3339), m.ClusterID, s.suggestEarlierClusters(ctx, m))
+}
+
+// suggestEarlierClusters names the clusters in the location that may have preceded that of m. It returns "" if there are none.
+func (s *snapshotSource) suggestEarlierClusters(ctx context.Context, m *backup.Manifest) string {
+	all, _ := backup.List(ctx, s.archive, "") // The caller's error is complete without advice.
+	var ids []string
+	for _, stored := range all {
+		if stored.Complete && !stored.IsGuest() && stored.ClusterID != m.ClusterID && stored.Incarnation < m.Incarnation {
+			ids = append(ids, stored.ClusterID)
+		}
+	}
+	if len(ids) == 0 {
+		return ""
+	}
+	return ". For a time before a restore or failover, add --cluster with an earlier cluster: " + strings.Join(slices.Compact(ids), ", ")
 }
 
 // parseRestoreTarget parses --to: a log index, a time, a duration before now, or "latest".

@@ -22,7 +22,7 @@ func (s *snapshotSource) storeOwner(ctx context.Context) string {
 
 // usesAnotherStore reports whether a cluster has written heads to the backup location, but none to the configured store.
 func (s *snapshotSource) usesAnotherStore(ctx context.Context, clusterID string) bool {
-	if p, err := outdated.ReadProgress(ctx, s.archive, clusterID); err != nil || p.Incarnation == 0 {
+	if p, err := outdated.ReadProgress(ctx, clusterID, s.archive); err != nil || p.Incarnation == 0 {
 		return false
 	}
 	store, err := storage.OpenExistingOfflineStore(ctx, s.cfg)

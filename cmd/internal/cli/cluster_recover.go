@@ -12,11 +12,13 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/pontoon-registry/pontoon/cluster"
+	"github.com/pontoon-registry/pontoon/cluster/backup"
 	"github.com/pontoon-registry/pontoon/cmd/config"
+	"github.com/pontoon-registry/pontoon/cmd/internal/recovery/outdated"
 )
 
 func newClusterRecover(a *app) *cobra.Command {
-	var yes, takeOwnership bool
+	var yes, takeOwnership, keepSecrets bool
 	cmd := &cobra.Command{
 		Use: "recover", Short: "Recover from a permanent loss of quorum, using the local node",
 		Long: "Use this command only if a majority of the voters and their disks are permanently lost. If you can restart enough\n" +
@@ -26,10 +28,10 @@ func newClusterRecover(a *app) *cobra.Command {
 			"3. Choose the node with the highest last term. If terms are equal, choose the highest last index.\n" +
 			"4. On that node only, run this command with --yes, and start the node. It is now the only voter.\n" +
 			"   Newer backups are replayed. Its log is committed, including unacknowledged writes that the backups do not overwrite.\n" +
-			"   Other changes are lost, including revocations and changes to access rules: repeat the most recent ones.\n" +
+			"   Other changes are lost. If the stores show that these include a revocation, the command requires --keep-secrets.\n" +
 			"5. Empty the data directories of all other nodes and start them. They join as new nodes.\n" +
 			"6. Unless this is a drill, run `pontoon gc take-ownership` and `pontoon cluster resume`. Until then, the cluster serves\n" +
-			"   pulls and pushes, but deletes and sends nothing, except for ACME orders.\n" +
+			"   pulls and pushes, but deletes and sends nothing, except for ACME orders and audit records.\n" +
 			"   --take-ownership in step 4 replaces this step.\n\n" +
 			"Recovery increases the cluster's incarnation number, so an old member that returns is rejected.\n" +
 			"It also finalizes a pending upgrade, unless cluster.upgrade is manual or the upgrade check has a finding.",
@@ -40,17 +42,49 @@ func newClusterRecover(a *app) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return a.recoverCluster(cmd.Context(), c.Config, yes, takeOwnership)
+			return a.recoverCluster(cmd.Context(), c.Config, yes, takeOwnership, keepSecrets)
 		},
 	}
 	a.addIdentityFlag(cmd)
 	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "recover the cluster; without this flag, only show the log position")
 	cmd.Flags().BoolVar(&takeOwnership, "take-ownership", false,
 		"take over all stores and run all jobs when the node starts; never use this in a drill")
+	cmd.Flags().BoolVar(&keepSecrets, "keep-secrets", false, keepSecretsUsage)
 	return cmd
 }
 
-func (a *app) recoverCluster(ctx context.Context, c *config.Config, yes, takeOwnership bool) (err error) {
+const keepSecretsUsage = "continue even if a revocation is lost, so that revoked credentials work again"
+
+// checkLosses warns of the changes that the heads show and the node lacks. A revocation is an error, unless keepSecrets is set.
+func (a *app) checkLosses(r *cluster.Recovery, heads outdated.Progress, keepSecrets bool) error {
+	system, err := r.System()
+	if err != nil {
+		return err
+	}
+	clock, err := r.Clock(heads.IsRevocation)
+	if err != nil {
+		return err
+	}
+	end := backup.Position{Incarnation: system.GetIncarnation(), Index: clock.GetIndex(), WallTime: clock.GetWallTime()}
+	if problem := describeLaterChanges(heads, "this node's history", end); problem != "" {
+		_, _ = fmt.Fprintf(a.err, "warning: %s\n", problem)
+	}
+	missing := heads.MissingRevocation(system, clock.GetRevokedWallTime())
+	if missing == 0 {
+		return nil
+	}
+	problem := fmt.Sprintf("this node lacks a change of access at %s, so revoked credentials work again after a recovery",
+		formatWallTime(missing))
+	if !keepSecrets {
+		err := fmt.Errorf("the cluster was not recovered: %s. Add --keep-secrets, and repeat recent revocations. To revoke all "+
+			"secrets instead, move the data directory aside and run `pontoon backup restore latest --revoke-secrets`", problem)
+		return &exitError{exitConflict, err}
+	}
+	_, err = fmt.Fprintf(a.err, "warning: %s: repeat recent revocations\n", problem)
+	return err
+}
+
+func (a *app) recoverCluster(ctx context.Context, c *config.Config, yes, takeOwnership, keepSecrets bool) (err error) {
 	r, err := cluster.OpenRecovery(c.Cluster.DataDir)
 	if errors.Is(err, syscall.EWOULDBLOCK) { // a running node holds the lock of the data directory
 		err = fmt.Errorf("stop the node first: %w", err)
@@ -63,7 +97,11 @@ func (a *app) recoverCluster(ctx context.Context, c *config.Config, yes, takeOwn
 	r.KeepVersion = c.Cluster.Upgrade == "manual"
 	r.TakeOwnership = takeOwnership
 	if yes {
+		heads := a.readHeads(ctx, c, r.ClusterID)
 		if err := a.replayBackups(ctx, c, r); err != nil {
+			return err
+		}
+		if err := a.checkLosses(r, heads, keepSecrets); err != nil {
 			return err
 		}
 		replayed = r.Standing
@@ -127,7 +165,7 @@ func (a *app) writeStepsAfterRecovery(c *config.Config, r *cluster.Recovery) err
 	if a.wantsJSON() {
 		w = a.err
 	}
-	reason := "The cluster will serve pulls and pushes, but delete and send nothing, except for ACME orders."
+	reason := "The cluster will serve pulls and pushes, but delete and send nothing, except for ACME orders and audit records."
 	if r.TakeOwnership {
 		reason = "--take-ownership is not enough, because of an earlier restore or recovery."
 	}

@@ -108,7 +108,7 @@ func describeStandby(w io.Writer, s *doctor.StandbyStatus) {
 
 func newStandbyFailover(a *app) *cobra.Command {
 	var consent verb.Consent
-	var force bool
+	var force, keepSecrets bool
 	cmd := &cobra.Command{
 		Use: "failover", Short: "Make the standby site the primary site",
 		Long: "Make the standby site the primary site. Run the command on one standby node. That node becomes the first node of a new\n" +
@@ -119,7 +119,7 @@ func newStandbyFailover(a *app) *cobra.Command {
 		Example: "  pontoon standby failover --dry-run\n  pontoon standby failover", Args: exactArgs(0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			failover := func(preview bool) (*standby.Report, error) {
-				opts := standby.Options{Preview: preview, Force: force}
+				opts := standby.Options{Preview: preview, Force: force, KeepSecrets: keepSecrets}
 				return callStandby[standby.Report](cmd.Context(), a, server.StandbyFailoverPath, opts)
 			}
 			report, err := failover(consent.Dry || !consent.Yes)
@@ -140,6 +140,7 @@ func newStandbyFailover(a *app) *cobra.Command {
 	}
 	consent.Flags(cmd)
 	cmd.Flags().BoolVar(&force, "force", false, "continue a failover that has failed, or accept broken images in a planned failover")
+	cmd.Flags().BoolVar(&keepSecrets, "keep-secrets", false, keepSecretsUsage)
 	return cmd
 }
 

@@ -10,7 +10,9 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/pontoon-registry/pontoon/cluster/standby"
+	"github.com/pontoon-registry/pontoon/cmd/internal/recovery/outdated"
 	"github.com/pontoon-registry/pontoon/cmd/internal/storage"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
 // errReplaced is the cause with which a standby stops after a member has taken its listeners.
@@ -88,6 +90,10 @@ func (r *registry) openStandby(ctx context.Context) error {
 	}
 	c := r.standbyConfig()
 	c.Archive = archive
+	c.MissingRevocation = func(ctx context.Context, system *metav1.System, revoked int64) (int64, error) {
+		heads, err := outdated.ReadProgress(ctx, system.GetClusterId(), r.stores.First.Archive)
+		return heads.MissingRevocation(system, revoked), err
+	}
 	state, err := standby.Open(c)
 	if err != nil {
 		return err

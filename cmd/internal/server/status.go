@@ -127,19 +127,13 @@ func (s *statusService) storageJobs(ctx context.Context) []*adminv1.JobHealth {
 	return jobs.OfStorage(s.jobs.Collect(ctx, membersToProto(s.node.Status(ctx).Members)))
 }
 
-// The admin API finds these interfaces by type assertion.
-var (
-	_ admin.ResumePlanner    = (*statusService)(nil)
-	_ admin.ReplicaInheritor = (*statusService)(nil)
-)
+// The admin API finds this interface by type assertion.
+var _ admin.ResumePlanner = (*statusService)(nil)
 
 // PlanResume implements admin.ResumePlanner.
 func (s *statusService) PlanResume(ctx context.Context) (_ *metav1.ResumeWebhooks, loss string, err error) {
 	return s.pause.PlanResume(ctx)
 }
-
-// InheritReplica implements admin.ReplicaInheritor.
-func (s *statusService) InheritReplica(ctx context.Context) { s.storage.InheritReplica(ctx) }
 
 func membersToProto(members []cluster.Member) (out []*adminv1.Member) {
 	for _, m := range members {

@@ -162,7 +162,7 @@ func ReadOwner(ctx context.Context, c *config.Config) string {
 
 // ReadProgress reads the heads of a cluster in the cluster's own store.
 func (s *OfflineStore) ReadProgress(ctx context.Context, clusterID string) (outdated.Progress, error) {
-	return outdated.ReadProgress(ctx, s.store.Archive, clusterID)
+	return outdated.ReadProgress(ctx, clusterID, s.store.Archive)
 }
 
 // CheckNotFailedOver returns an error if a standby site has replaced the cluster of system. It ignores a replica that cannot be

@@ -13,6 +13,7 @@ import (
 	"github.com/pontoon-registry/pontoon/cluster/backup"
 	"github.com/pontoon-registry/pontoon/cmd/config"
 	"github.com/pontoon-registry/pontoon/cmd/internal/bucket"
+	"github.com/pontoon-registry/pontoon/cmd/internal/recovery/outdated"
 )
 
 // StoredBackups is a backup location that a command has opened.
@@ -110,6 +111,32 @@ func OpenReplicaBackups(ctx context.Context, c *config.Config) (StoredBackups, e
 		return StoredBackups{}, errors.Join(err, other.Close())
 	}
 	return StoredBackups{Archive: other.archives[0].Archive, Close: other.Close}, nil
+}
+
+// ReadProgress reads the heads of a cluster in all configured stores and in the backup location. It creates nothing, and omits
+// directories that are not mounted. After an error, the result has the heads of the other locations.
+func ReadProgress(ctx context.Context, c *config.Config, clusterID string) (outdated.Progress, error) {
+	locations := append([]config.RegionConfig{{Storage: c.Storage, Section: c.StorageSection()}}, c.OtherRegions()...)
+	if c.Replica.Configured() {
+		locations = append(locations, config.RegionConfig{Storage: c.Replica.Storage, Section: "replica"})
+	}
+	if !BackupsFollowLayers(c) {
+		locations = append(locations, config.RegionConfig{Storage: c.BackupLocation(), Section: "backup"})
+	}
+	var opened OfflineRegions
+	defer func() { _ = opened.Close() }() // Nothing was written.
+	var errs []error
+	for _, l := range locations {
+		if err := opened.open(ctx, l); err != nil && l.Storage.IsBucket() {
+			errs = append(errs, err)
+		}
+	}
+	var archives []blobs.Archive
+	for _, region := range opened.archives {
+		archives = append(archives, region.Archive)
+	}
+	p, err := outdated.ReadProgress(ctx, clusterID, archives...)
+	return p, errors.Join(append(errs, err)...)
 }
 
 // OfflineRegions gives commands that run without a node read access to the stores of the other regions.

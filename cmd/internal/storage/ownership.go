@@ -262,7 +262,6 @@ func (m *Member) takeOtherStores(ctx context.Context) error {
 		}
 	}
 	m.pause.Recheck(ctx)
-	m.InheritReplica(ctx)
 	return errors.Join(errs...)
 }
 

@@ -115,16 +115,3 @@ func (m *Member) CheckReplica(ctx context.Context) error {
 	}
 	return err
 }
-
-// InheritReplica lets the commands that take ownership and resume the cluster also take the replica of a stopped predecessor.
-// They succeed without it, and the replica's status then names the remaining step.
-func (m *Member) InheritReplica(ctx context.Context) {
-	if !m.Stores.HasReplica() {
-		return
-	}
-	ctx, cancel := context.WithTimeout(ctx, storeRequestTimeout)
-	defer cancel()
-	if err := m.currentReplica().Inherit(ctx); err != nil {
-		m.log.InfoContext(ctx, "the replica was not taken over", "reason", err)
-	}
-}

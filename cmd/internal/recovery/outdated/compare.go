@@ -46,7 +46,12 @@ func (g *Guard) examine(ctx context.Context, d depth, l Location, before finding
 	}
 	// A follower does not read the stores regularly. If its leader has missed a takeover, the leader pauses the cluster.
 	watching := before.isRecent() || own.system.GetLeader() != g.cfg.Node.ID()
-	return evaluate(l, r, own, before, watching), nil
+	f := evaluate(l, r, own, before, watching)
+	isTaken := f.Successor.Cause.IsTakeover() || g.state.Load().cause.IsTakeover()
+	if isTaken && l.Heads != nil && l.Role != succession.Backups {
+		f.addOtherClusters(readCtx, l.Heads, own, before)
+	}
+	return f, nil
 }
 
 // compareOne returns the new finding of a location. After an error, it has the facts of the previous one.
@@ -105,7 +110,8 @@ func (g *Guard) compare(ctx context.Context, d depth, locations ...Location) err
 	return errors.Join(errs...)
 }
 
-// recordPause puts the pause into the replicated state, or corrects its cause. It records no pause that could not be ended again.
+// recordPause puts the pause into the replicated state, corrects its cause, or lets it expire because a revocation is missing
+// (OUTDATED-4). It does the last only once, so that a higher MaxAge serves pulls again. It records no pause that could not be ended.
 func (g *Guard) recordPause(ctx context.Context, s *state) error {
 	cause, since := s.findings.Pause, s.since
 	if cause == "" {
@@ -114,12 +120,19 @@ func (g *Guard) recordPause(ctx context.Context, s *state) error {
 		since = s.findings.Conflict.Successor.Since
 	}
 	supported := s.version >= versionOfResume || cause == succession.FailedOver
-	if !supported || cause == s.cause || cause.Rank() < s.cause.Rank() {
+	if cause.Rank() < s.cause.Rank() {
+		cause = s.cause
+	}
+	expires := !s.lacksRevocation && s.findings.missingRevocation() != 0
+	if !supported || (cause == s.cause && !expires) {
 		return nil
 	}
 	age := time.Since(cmp.Or(since, time.Now()))
-	if slices.ContainsFunc(s.findings.all, func(f finding) bool { return f.lacksRevocation }) {
-		age = max(age, g.cfg.MaxAge) // The pause starts as expired (OUTDATED-4).
+	if expires {
+		age = max(age, g.cfg.MaxAge)
+	}
+	if expires || s.lacksRevocation {
+		cause += revocationSuffix
 	}
 	if err := g.proposeAsNode(ctx, meta.PauseOutdated(string(cause), int64(age))); err != nil {
 		return fmt.Errorf("record that %s: %w", cause, err)

@@ -28,8 +28,10 @@ type finding struct {
 	owned, wasClean bool
 	// witnessed is the value for head.Witnessed.
 	witnessed string
-	// lacksRevocation is true if a head shows a later revocation than the cluster has.
-	lacksRevocation bool
+	// missingRevocation is the result of ownHistory.missingRevocation.
+	missingRevocation int64
+	// alone is true if no later cluster has a head in the store. It is set only after a takeover.
+	alone bool
 	// later lists the later incarnations of this cluster.
 	later []backup.Position
 }
@@ -84,6 +86,7 @@ func evaluate(l Location, r records, own ownHistory, before finding, watching bo
 	if isLater || (own.isSameIncarnation(r.archived) && own.lacks(r.archived)) {
 		f.ForeignBackups = r.archived.Index
 	}
+	f.missingRevocation = own.missingRevocation(r.heads)
 	witnessed := f.addHeads(own)
 	f.addLogEnd(own, r.archived, own.lacks(backup.Position{Index: r.archived.ChangedIndex, WallTime: r.archived.ChangedWallTime}))
 	f.addLogEnd(own, r.position, r.position.WallTime == 0) // Only a release without heads omits the time.
@@ -132,9 +135,6 @@ func (f *finding) addHeads(own ownHistory) (witnessed []string) {
 	for _, name := range slices.Sorted(maps.Keys(f.heads)) {
 		h := f.heads[name]
 		activity := own.activityOf(h)
-		if h.Incarnation >= own.system.GetIncarnation() && h.Revoked > own.revoked {
-			f.lacksRevocation = true
-		}
 		if !own.isSameIncarnation(h.position()) {
 			f.addIncarnation(own, h.position())
 			if h.Incarnation < own.system.GetIncarnation() && activity == succession.Silent && h.Witnessed == "" {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"log/slog"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -58,6 +59,8 @@ type state struct {
 	// cause is empty unless the replicated state has the pause, which began at since.
 	cause succession.Cause
 	since time.Time
+	// lacksRevocation is true if the pause has the revocationSuffix.
+	lacksRevocation bool
 	// expired is true once the pause has lasted for MaxAge. paused is meta.View.Paused, which includes the pause after a restore.
 	expired, paused bool
 	// begun is when the first comparison began. attempted is true once it has ended, and compared once any location has responded.
@@ -139,6 +142,7 @@ func (g *Guard) refresh(ctx context.Context) *state {
 			}
 			s.setSystem(system)
 			s.paused, _ = v.Paused() // System has returned any read error.
+			text, s.lacksRevocation = strings.CutSuffix(text, revocationSuffix)
 			s.cause = succession.Cause(text)
 			if text != "" {
 				s.since = time.Unix(0, since)

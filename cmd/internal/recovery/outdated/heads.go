@@ -6,6 +6,8 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
+	"path"
 	"slices"
 	"strings"
 	"time"
@@ -40,6 +42,8 @@ type head struct {
 	// Witnessed is the successor that took the store while the cluster was reading it.
 	Witnessed string    `json:"witnessed,omitempty"`
 	Written   time.Time `json:"written"`
+	// cluster is the ID in the head's name.
+	cluster string
 }
 
 func (h head) position() backup.Position {
@@ -60,8 +64,9 @@ func headName(clusterID, writer string, number uint64) string {
 }
 
 // listHeads returns the name of each writer's newest head, and the names of the oldest replaced heads, whose locks end first.
+// An empty clusterID selects all clusters.
 func listHeads(ctx context.Context, archive blobs.Archive, clusterID string) (newest, older []string, err error) {
-	prefix, byWriter := headPrefix+clusterID+"/", map[string]blobs.Object{}
+	prefix, byWriter := path.Join(headPrefix, clusterID)+"/", map[string]blobs.Object{}
 	var replaced []blobs.Object
 	for o, err := range archive.List(ctx, prefix, "") {
 		if err != nil {
@@ -70,7 +75,9 @@ func listHeads(ctx context.Context, archive blobs.Archive, clusterID string) (ne
 		if len(byWriter) > maxWriters {
 			return nil, nil, fmt.Errorf("%s has objects of more than %d processes: allow Pontoon to delete them", prefix, maxWriters)
 		}
-		writer, _, _ := strings.Cut(strings.TrimPrefix(o.Key, prefix), "-")
+		folder, name := path.Split(o.Key)
+		writer, _, _ := strings.Cut(name, "-")
+		writer = folder + writer
 		if before, found := byWriter[writer]; found {
 			replaced = append(replaced, before)
 			slices.SortStableFunc(replaced, func(a, b blobs.Object) int { return a.Modified.Compare(b.Modified) })
@@ -91,17 +98,21 @@ func listHeads(ctx context.Context, archive blobs.Archive, clusterID string) (ne
 type Progress struct {
 	succession.History
 	Incarnation uint64
-	// Revoked is the wall time of the last change that may have revoked access.
-	Revoked int64
+	heads       map[string]head
 }
 
-// ReadProgress reads the heads of a cluster in one location, for commands that run without a node.
-func ReadProgress(ctx context.Context, archive blobs.Archive, clusterID string) (p Progress, _ error) {
-	var r records
-	err := r.readHeads(ctx, archive, clusterID, finding{})
-	for _, h := range r.heads {
+// ReadProgress reads the heads of a cluster, for commands that run without a node. After an error, the result has the heads of the
+// other locations.
+func ReadProgress(ctx context.Context, clusterID string, locations ...blobs.Archive) (p Progress, err error) {
+	p.heads = map[string]head{}
+	for _, archive := range locations {
+		var r records
+		err = errors.Join(err, r.readHeads(ctx, archive, clusterID, finding{}))
+		maps.Copy(p.heads, r.heads)
+	}
+	for _, h := range p.heads {
 		if cmp.Or(cmp.Compare(h.Incarnation, p.Incarnation), cmp.Compare(h.Changed.Index, p.Changed.Index)) > 0 {
-			p = Progress{h.History, h.Incarnation, h.Revoked}
+			p.History, p.Incarnation = h.History, h.Incarnation
 		}
 	}
 	return p, err
@@ -140,6 +151,7 @@ func fetchHeads(ctx context.Context, archive blobs.Archive, names []string, befo
 		case before.isRecent(), h.Written.After(time.Now()): // The writer's clock may be wrong.
 			h.Written = time.Now()
 		}
+		h.cluster = path.Base(path.Dir(name))
 		heads[name] = h
 	}
 	return heads, nil

@@ -68,10 +68,7 @@ func (g *Guard) compareAtStart(ctx context.Context) bool {
 func (g *Guard) isComparisonDue(s *state, l Location) bool {
 	f := s.findings.of(l)
 	age := time.Since(f.tried.Add(-pollInterval / 2)) // Adding to the age of a zero time would overflow.
-	switch {
-	case s.cause.IsTakeover():
-		return false
-	case s.cause == "" && (s.isOutdated() || !s.findings.Stores[l.Name].Write):
+	if s.cause == "" && (s.isOutdated() || !s.findings.Stores[l.Name].Write) {
 		return age >= retryInterval
 	}
 	return age >= compareInterval && (g.leads.Load() || f.showsCopy())
@@ -137,13 +134,17 @@ func (g *Guard) problem(ctx context.Context) error {
 		err := fmt.Errorf("the cluster is outdated and paused, because %s. It rejects pushes, and deletes, sends and backs up nothing. "+
 			"From %s it serves no clients (after standby.maxage, or at once if it lacks a revocation)",
 			s.cause, s.since.Add(g.cfg.MaxAge).UTC().Format(time.RFC3339))
-		return health.Advise(health.Identify(err, jobs.Outdated, jobs.Cluster), s.cause.Advice(s.cluster.ID))
-	case s.findings.Problem != "":
-		id := jobs.OtherCopy
-		if s.findings.Conflict == nil {
-			id = jobs.Recovered
+		advice := s.cause.Advice(s.cluster.ID)
+		if s.hasNothingToLose() {
+			advice = "no store shows another owner or history now. If a wrong store was configured, run `pontoon cluster resume`"
 		}
-		return health.Advise(health.Identify(errors.New(s.findings.Problem), id, jobs.Cluster), s.findings.Advice)
+		return health.Advise(health.Identify(err, jobs.Outdated, jobs.Cluster), advice)
+	case s.findings.Problem != "":
+		id, problem := jobs.Recovered, s.findings.Problem
+		if s.findings.Conflict != nil {
+			id, problem = jobs.OtherCopy, problem+s.findings.describeRevocation()
+		}
+		return health.Advise(health.Identify(errors.New(problem), id, jobs.Cluster), s.findings.Advice)
 	}
 	return nil
 }

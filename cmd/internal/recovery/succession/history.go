@@ -1,6 +1,7 @@
 package succession
 
 import (
+	"cmp"
 	"slices"
 )
 
@@ -84,6 +85,17 @@ func Compare(ours, theirs History) (b Branch, diverged bool) {
 // SharesTimeline reports whether Compare can find the exact point at which two histories diverged.
 func (h History) SharesTimeline(other History) bool {
 	return slices.ContainsFunc(h.Timelines, func(timeline Timeline) bool { return slices.Contains(other.Timelines, timeline) })
+}
+
+// DivergedBefore reports whether the other history is known to have left this one before a wall time.
+func (h History) DivergedBefore(other History, wall int64) bool {
+	for j, timeline := range slices.Backward(other.Timelines) {
+		if i := slices.Index(h.Timelines, timeline); i >= 0 {
+			fork := slices.MinFunc([]Timeline{h.endOf(i), other.endOf(j)}, func(a, b Timeline) int { return cmp.Compare(a.Index, b.Index) })
+			return other.Changed.Index > fork.Index && fork.Previous < wall
+		}
+	}
+	return false
 }
 
 // compareEnds compares two histories by the ends of their last common timeline.

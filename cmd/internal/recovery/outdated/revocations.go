@@ -1,0 +1,85 @@
+package outdated
+
+import (
+	"context"
+	"time"
+
+	"github.com/pontoon-registry/pontoon/blobs"
+	"github.com/pontoon-registry/pontoon/meta"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+// revocationSuffix follows the cause of a pause that a missing revocation has expired. It is stored, so it must not change.
+const revocationSuffix = " (this state lacks a revocation)"
+
+// missingRevocation returns the wall time of the last revocation that the heads show and the history lacks, or 0. Everything that
+// serves or continues a state that may be old uses it: a running cluster, a restore, a recovery and a failover.
+func (o ownHistory) missingRevocation(heads map[string]head) (last int64) {
+	for _, h := range heads {
+		var lacks bool
+		switch {
+		case h.cluster != o.system.GetClusterId():
+			lacks = true // A restore resets head.Revoked, so the successor has made this revocation.
+		case h.Incarnation >= o.system.GetIncarnation() && h.Revoked != o.revoked:
+			// A later revocation in this history must not hide that of a different history.
+			lacks = h.Revoked > o.revoked || o.DivergedBefore(h.History, h.Revoked)
+		}
+		if lacks {
+			last = max(last, h.Revoked)
+		}
+	}
+	return last
+}
+
+// MissingRevocation returns the wall time of the last revocation that a state lacks, or 0. revoked is that of the state's last one.
+func (p Progress) MissingRevocation(system *metav1.System, revoked int64) int64 {
+	return ownHistory{system: system, revoked: revoked}.missingRevocation(p.heads)
+}
+
+// IsRevocation reports whether a head shows a revocation with exactly this wall time.
+func (p Progress) IsRevocation(wall int64) bool {
+	for _, h := range p.heads {
+		if h.Revoked == wall {
+			return true
+		}
+	}
+	return false
+}
+
+// addOtherClusters reads the heads of all clusters in a store, because a successor writes them under its own ID.
+func (f *finding) addOtherClusters(ctx context.Context, archive blobs.Archive, own ownHistory, before finding) {
+	var r records
+	if r.readHeads(ctx, archive, "", finding{}) != nil { // The error must not prevent the pause. The next comparison retries.
+		f.missingRevocation = max(f.missingRevocation, before.missingRevocation)
+		return
+	}
+	f.alone = true
+	for name, h := range r.heads {
+		if meta.InLineage(own.system, h.cluster) {
+			delete(r.heads, name) // Its own heads have been compared, and a predecessor was replaced on purpose.
+		} else {
+			f.alone = false
+		}
+	}
+	if f.Successor.Cause.IsTakeover() {
+		f.missingRevocation = max(f.missingRevocation, own.missingRevocation(r.heads))
+	}
+}
+
+// missingRevocation returns the highest value of all findings.
+func (fs *findings) missingRevocation() (last int64) {
+	for _, f := range fs.all {
+		last = max(last, f.missingRevocation)
+	}
+	return last
+}
+
+// describeRevocation returns the sentence that a cluster with a conflict adds to its problem while it serves clients.
+func (fs *findings) describeRevocation() string {
+	last := fs.missingRevocation()
+	if last == 0 {
+		return ""
+	}
+	return ". It lacks the other's change of access at " + time.Unix(0, last).UTC().Format(time.RFC3339) +
+		", so revoked credentials work here until you repeat that change"
+}
