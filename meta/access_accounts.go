@@ -16,7 +16,7 @@ const (
 	rangeAccount       byte = 0x38 // name subject -> Account
 	rangeJob           byte = 0x39 // name subject, name id -> Secret
 	rangeTokenExchange byte = 0x3a // u64 expiry, SHA-256 of ID token -> Trade
-	rangeExternalID    byte = 0x3b // name source, SHA-256 of id, name subject -> nothing: finds an account by its ID; see also movedIDKey
+	rangeExternalID    byte = 0x3b // name source, SHA-256 of id, name subject -> nothing; see also movedIDKey and htpasswdUserKey
 	rangeFailedBinds   byte = 0x3c // SHA-256 of an LDAP entry's id -> FailedBinds
 )
 
@@ -191,6 +191,10 @@ func (t accounts) takeName(subject string, old, next *metav1.Account) error {
 	case moved != "":
 		return unauthenticated("this login by %s has ended, because an admin has moved its user to %s: "+
 			"use that user's login, or ask an admin to run `pontoon user move`", next.GetSource(), moved)
+	case old == nil && t.tx.access().hasHtpasswdRoles(subject):
+		return unauthenticated("the name %s belongs to another user, from the htpasswd file: ask an admin to run "+
+			"`pontoon user move NAME --source %s` if you are the same person, or `pontoon user delete NAME --remove-roles` if you are not",
+			subject, next.GetSource())
 	case old == nil:
 		return t.tx.access().checkFormerName(subject, next)
 	case withinLDAP && !t.tx.access().NameReserved(subject, t.tx.wall):

@@ -359,7 +359,11 @@ func (t accounts) dropSecret(s SecretItem) {
 
 func (t accounts) notePassword(c *metav1.NotePassword) (*metav1.Result, error) {
 	subject, node := c.GetSubject(), t.tx.env.GetNodeId()
-	err := cmp.Or(t.checkSubject(subject), t.checkEnabled(subject), checkName(metav1.Noun_NOUN_SECRET, "secret", c.GetId()))
+	var disabled error
+	if c.Removed == nil { // only a login needs an enabled user
+		disabled = t.checkEnabled(subject)
+	}
+	err := cmp.Or(t.checkSubject(subject), disabled, checkName(metav1.Noun_NOUN_SECRET, "secret", c.GetId()))
 	if err != nil {
 		return nil, err
 	}
@@ -367,7 +371,7 @@ func (t accounts) notePassword(c *metav1.NotePassword) (*metav1.Result, error) {
 		return nil, credentialsChanged(subject)
 	}
 	if c.Removed != nil {
-		t.noteLineRemoval(c)
+		t.noteHtpasswdUser(c)
 		return nil, nil
 	}
 	row := &metav1.Secret{Created: t.tx.stamp(), LastUsed: t.tx.wall}
@@ -382,21 +386,6 @@ func (t accounts) notePassword(c *metav1.NotePassword) (*metav1.Result, error) {
 		t.tx.put(secretKey(nil, subject, c.GetId()), row)
 	}
 	return nil, nil
-}
-
-// noteLineRemoval ties the personal tokens of a user to a removed htpasswd line, or releases them when that line returns.
-func (t accounts) noteLineRemoval(c *metav1.NotePassword) {
-	for _, s := range t.secretsOf(c.GetSubject()) {
-		switch {
-		case c.GetRemoved() && !s.Password() && s.GetSource() == "" && s.GetRemovedLine() == "":
-			s.RemovedLine, s.Nodes = c.GetId(), []string{t.tx.env.GetNodeId()}
-		case !c.GetRemoved() && s.GetRemovedLine() == c.GetId():
-			s.RemovedLine, s.Nodes = "", nil
-		default:
-			continue
-		}
-		t.tx.put(secretKey(nil, s.Subject, s.ID), s.Secret)
-	}
 }
 
 func (t accounts) noteUses(c *metav1.NoteUses) (*metav1.Result, error) {

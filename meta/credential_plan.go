@@ -213,7 +213,7 @@ func (a Access) importObstacle(subject string, old *metav1.Credential, c *metav1
 func (a Access) accountObstacle(subject string, old *metav1.Credential, given *metav1.Account) string {
 	switch holder, _ := a.Holder(given); { // the error is kept in rows.err
 	case holder == subject:
-	case holder != "" || a.Account(subject) != nil || a.r.user(subject) != nil || a.RenamedTo(subject) != "":
+	case holder != "" || a.Account(subject) != nil || a.r.user(subject) != nil || a.RenamedTo(subject) != "" || a.hasHtpasswdRoles(subject):
 		return subject + " belongs to another user, and an import never takes over an account"
 	case a.movedTo(given) != "":
 		return subject + " was moved to another login in this registry"
@@ -232,5 +232,6 @@ func (a Access) AcceptsPlaceholder(note *metav1.NoteAccount) bool {
 	}
 	holder, _ := a.Holder(note.GetAccount()) // the error is kept in rows.err
 	isNewID := holder == "" && a.movedTo(note.GetAccount()) == ""
-	return isNewID && a.Account(subject) == nil && a.r.user(subject) == nil && len(a.r.namePeriods(subject)) == 0
+	hadUser := a.r.user(subject) != nil || len(a.r.namePeriods(subject)) > 0 || a.hasHtpasswdRoles(subject)
+	return isNewID && a.Account(subject) == nil && !hadUser
 }

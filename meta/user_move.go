@@ -114,7 +114,7 @@ func (t accounts) moveLogin(m *metav1.UserMove) error {
 		return nil
 	}
 	row := &metav1.Account{Source: given.GetSource(), Id: given.GetId(), Groups: given.GetGroups(), Placeholder: given.GetPlaceholder()}
-	row.Created, row.Changed = t.tx.stamp(), t.tx.stamp()
+	row.Absent, row.Created, row.Changed = given.GetAbsent(), t.tx.stamp(), t.tx.stamp()
 	t.tx.put(nameKey(nil, rangeAccount, to), row)
 	return t.claimID(to, given)
 }

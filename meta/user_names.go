@@ -57,6 +57,7 @@ func (t accounts) endPeriod(subject string, row *metav1.NamePeriod) {
 	if !t.tracksNames() {
 		return
 	}
+	t.forgetHtpasswdUser(subject)
 	number := uint64(len(t.tx.namePeriods(subject)))
 	row.Ended = t.tx.stamp()
 	if next := row.GetNextSubject(); next == subject {
@@ -145,13 +146,13 @@ func (a Access) FormerNamesAfter(after string, n int) []string {
 	})
 }
 
-// NameReserved reports whether roles, valid secrets, mirrors or webhooks depend on the name of an account at a wall time. It is false
-// before version 12.
+// NameReserved reports whether roles, a disabled state, valid secrets, mirrors or webhooks depend on the name of an account at a wall
+// time. It is false before version 12.
 func (a Access) NameReserved(subject string, at int64) bool {
 	if a.Identities() != nil {
 		return false
 	}
-	if a.rules.Names(subject) {
+	if a.rules.Names(subject) || a.IsDisabled(subject) {
 		return true
 	}
 	creates := func(m *metav1.WebhookMaker) bool { return m.GetSubject() == subject && !m.GetGone() }

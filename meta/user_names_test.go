@@ -230,3 +230,14 @@ func TestRestoreAppliesRevocationsToThePersonAndNotTheName(t *testing.T) {
 		}
 	}
 }
+
+func TestDeletionFreesTheNameOfAFormerHtpasswdUser(t *testing.T) {
+	const grant = `set_project_member {project: "a" subject: "user:ben" role: "viewer"}`
+	s := newDirectoryStory(t)
+	s.accept("%s\n%s", grant, `disable_subject {subject: "user:ben" disabled: true}
+		note_password {subject: "user:ben" id: "line" removed: true}
+		disable_subject {subject: "user:ben"}`)
+	s.reject("unauthenticated", ldapLogin("ben", "2"))
+	s.reject("unauthenticated", oidcLogin("ben", "2"))
+	s.accept("%s\n%s\n%s", `remove_roles {subject: "user:ben"}`, grant, ldapLogin("ben", "2"))
+}

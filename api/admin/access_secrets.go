@@ -171,6 +171,13 @@ func (v callerView) subjectOfSecret(id string) (subject string, err error) {
 func (a *accessService) DisableSubject(ctx context.Context, req *adminv1.DisableSubjectRequest) (*adminv1.DisableSubjectResponse, error) {
 	subject := req.GetSubject()
 	out := &adminv1.DisableSubjectResponse{Warnings: a.logins().warnings()}
+	if req.GetEnable() {
+		user, err := a.resolveUser(ctx, subject, "enable")
+		if err != nil {
+			return nil, err
+		}
+		subject, out.Warnings = user.subject, append(out.Warnings, user.warnings...)
+	}
 	var managesUser bool
 	err := a.viewBeforeChange(ctx, func(v callerView) (err error) {
 		if subject, err = v.resolveRobot(subject); err != nil {
@@ -219,9 +226,6 @@ func (a *accessService) reviewEnabling(v callerView, user string) ([]string, err
 
 // checkKnownUser rejects an unknown user. verb, unless empty, is the robot command to suggest if a robot has the name.
 func (a accounts) checkKnownUser(user, verb string) error {
-	if now := a.state.RenamedTo(user); now != "" && verb == "disable" {
-		return meta.Refuse(metav1.Kind_KIND_UNKNOWN, metav1.Noun_NOUN_SECRET, "%s was renamed: disable %s instead", user, now)
-	}
 	if a.isKnown(user) {
 		return nil
 	}

@@ -26,17 +26,17 @@ func (s offboardingService) Offboard(ctx context.Context, req *adminv1.OffboardR
 	if err != nil {
 		return nil, err
 	}
-	out := &adminv1.OffboardResponse{}
-	subject := req.GetSubject()
-	if req.GetAction() == adminv1.OffboardAction_OFFBOARD_ACTION_DISABLE {
-		if subject, out.Warnings, err = s.findRenamed(ctx, subject); err != nil {
+	user, verb := resolvedUser{subject: req.GetSubject()}, offboardingVerbs[req.GetAction()]
+	if req.GetAction() != adminv1.OffboardAction_OFFBOARD_ACTION_REMOVE_MEMBER { // a member is a name in a list
+		if user, err = s.resolveUser(ctx, user.subject, verb); err != nil {
 			return nil, err
 		}
 	}
+	out := &adminv1.OffboardResponse{Warnings: user.warnings}
 	var commands []*metav1.Command
 	err = viewAsCaller(ctx, s.ledger, scope, func(v callerView) (err error) {
-		o := &offboarding{req: req, out: out, envelope: envelope(ctx)}
-		o.departure = departure{callerView: v, logins: s.logins(), subject: subject, project: req.GetProject()}
+		o := &offboarding{req: req, out: out, envelope: envelope(ctx), resolved: user}
+		o.departure = departure{callerView: v, logins: s.logins(), subject: user.subject, project: req.GetProject()}
 		if o.known, err = readAccounts(v.Access(), s.logins); err != nil {
 			return err
 		}
@@ -47,6 +47,9 @@ func (s offboardingService) Offboard(ctx context.Context, req *adminv1.OffboardR
 		return out, err
 	}
 	_, err = propose(ctx, s.ledger, atomically(commands))
+	if err == nil && user.unrecorded && verb == "disable" {
+		_ = s.identities.ReserveName(ctx, user.subject) // each recheck of the directory tries again
+	}
 	return out, err
 }
 
@@ -103,6 +106,7 @@ func atomically(commands []*metav1.Command) *metav1.Command {
 type offboarding struct {
 	departure
 	known    accounts
+	resolved resolvedUser
 	envelope *metav1.Envelope
 	req      *adminv1.OffboardRequest
 	out      *adminv1.OffboardResponse
@@ -132,7 +136,7 @@ func (o *offboarding) plan() ([]*metav1.Command, error) {
 		return nil, err
 	}
 	all, err := o.dependents()
-	if err != nil {
+	if err := cmp.Or(err, o.checkName(all)); err != nil {
 		return nil, err
 	}
 	own := filter(all, func(d dependent) bool { return len(d.admins) > 0 && o.rights.Allows(policy.Administer, d.admins...) })

@@ -1,7 +1,6 @@
 package admin
 
 import (
-	"context"
 	"slices"
 	"strings"
 
@@ -18,6 +17,12 @@ var offboardingEvents = map[adminv1.OffboardAction]metav1.Action{
 	adminv1.OffboardAction_OFFBOARD_ACTION_DISABLE:       metav1.Action_ACTION_DISABLE_SUBJECT,
 	adminv1.OffboardAction_OFFBOARD_ACTION_DELETE:        metav1.Action_ACTION_FORGET_ACCOUNT,
 	adminv1.OffboardAction_OFFBOARD_ACTION_REMOVE_MEMBER: metav1.Action_ACTION_REMOVE_MEMBER,
+}
+
+// offboardingVerbs has the commands of the actions that change a user.
+var offboardingVerbs = map[adminv1.OffboardAction]string{
+	adminv1.OffboardAction_OFFBOARD_ACTION_DISABLE: "disable",
+	adminv1.OffboardAction_OFFBOARD_ACTION_DELETE:  "delete",
 }
 
 // changeSubject returns the commands of the request's action, and sets o.after.
@@ -71,32 +76,6 @@ func (o *offboarding) endUser(action func() ([]*metav1.Command, error)) ([]*meta
 	return commands, err
 }
 
-// findRenamed returns the former name of an LDAP user who has not logged in since a rename, and otherwise subject. No view is open
-// while it waits for the directory.
-func (s offboardingService) findRenamed(ctx context.Context, subject string) (_ string, warnings []string, err error) {
-	isUnknown := false
-	err = s.viewAccounts(ctx, policy.Everything, func(_ callerView, known accounts) error {
-		isUnknown = slices.Contains(known.sources, policy.SourceLDAP) && known.isUnknownUser(subject)
-		return nil
-	})
-	if err != nil || !isUnknown || s.identities == nil {
-		return subject, nil, err
-	}
-	entry, lookupErr := s.identities.DirectoryAccount(ctx, strings.TrimPrefix(subject, policy.KindUser))
-	err = s.viewAccounts(ctx, policy.Everything, func(_ callerView, known accounts) error {
-		holder, err := known.state.Holder(entry)
-		gone := filter(known.state.Accounts(), func(s string) bool { return known.externalAccount(s).GetAbsent() && !known.isDisabled(s) })
-		if known.externalAccount(holder) != nil {
-			warnings = []string{"this applies to " + holder + ", which is the registry's name for the directory entry of " + subject}
-			subject = holder
-		} else if lookupErr != nil && len(gone) > 0 {
-			warnings = []string{"if " + subject + " was renamed, disable the former name too; these are gone from ldap: " + joinFirst(gone)}
-		}
-		return err
-	})
-	return subject, warnings, err
-}
-
 func (o *offboarding) disable() ([]*metav1.Command, error) {
 	if !strings.HasPrefix(o.subject, policy.KindUser) {
 		return nil, invalidField(metav1.Noun_NOUN_SECRET, "subject", "got %s, expected user:NAME", o.subject)
@@ -106,7 +85,7 @@ func (o *offboarding) disable() ([]*metav1.Command, error) {
 		o.warn(selfLockoutWarning)
 	}
 	o.warn(o.known.unknownUserWarnings(o.subject)...)
-	return []*metav1.Command{disabling(o.subject, true)}, o.known.checkKnownUser(o.subject, "disable")
+	return []*metav1.Command{disabling(o.subject, true)}, nil
 }
 
 func disabling(subject string, disabled bool) *metav1.Command {
@@ -131,7 +110,7 @@ func (o *offboarding) delete() ([]*metav1.Command, error) {
 	case !o.req.GetRemoveRoles() && !hasAccount && roles != "":
 		return nil, meta.Refuse(metav1.Kind_KIND_UNKNOWN, metav1.Noun_NOUN_SECRET,
 			"%s: is not a local user, and has not logged in by LDAP or OIDC, so only the roles can be removed", user).See("remove_roles")
-	case !o.req.GetRemoveRoles():
+	case !o.req.GetRemoveRoles() && (hasAccount || !o.req.GetRevoke()):
 		if roles != "" {
 			o.warn("the next user of this name gets its roles (`pontoon user delete NAME --remove-roles` removes them): " + roles)
 		}
@@ -139,9 +118,6 @@ func (o *offboarding) delete() ([]*metav1.Command, error) {
 	case hasAccount:
 		deletion = forget
 	default:
-		if err := o.known.checkKnownUser(user, "delete"); err != nil {
-			return nil, err
-		}
 		deletion = revocation(user, "")
 	}
 	if user == o.id.Subject {

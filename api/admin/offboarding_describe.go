@@ -16,6 +16,11 @@ func (s offboardingService) DescribeUser(ctx context.Context, req *adminv1.Descr
 	if err := checkSubject(subject); err != nil {
 		return nil, err
 	}
+	user, err := s.resolveUser(ctx, subject, "")
+	if err != nil {
+		return nil, err
+	}
+	subject = user.subject
 	return out, s.viewAccounts(ctx, policy.Everything, func(v callerView, known accounts) error {
 		all, err := departure{callerView: v, logins: known.loginMethods, subject: subject, after: v.Access()}.dependents()
 		if err == nil && len(all) == 0 { // the objects of a deleted user remain

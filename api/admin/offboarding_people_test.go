@@ -70,3 +70,57 @@ func TestTokenThatOutlastsSingleSignOnHasAWarning(t *testing.T) {
 	f.mustLogIn("ann", "corp", "1")
 	f.want("socket", "CreateToken", "{'user':'ann'}", "if its user leaves corp")
 }
+
+func TestFormerNameWithoutRolesIsRejected(t *testing.T) {
+	const disable = "{'subject':'user:ann','action':'OFFBOARD_ACTION_DISABLE','revoke':true}"
+	f, d := newIdentityFixture(t)
+	f.mustLogIn("ann", "ldap", "1")
+	f.mustLogIn("anna", "ldap", "1")
+	f.want("root", "Offboard", disable, "not_found", "disable user:anna instead")
+	f.want("root", "Offboard", "{'subject':'user:ann','handOver':'root'}", "not_found", "belong to user:anna")
+	d.ids["ann"] = "2"
+	f.want("root", "Offboard", disable, "is now user:anna")
+	if !d.reserved["user:ann"] {
+		t.Error("the entry of a user who has not logged in was not recorded")
+	}
+}
+
+func TestAllCommandsFindAUserByTheNewName(t *testing.T) {
+	f, d := newIdentityFixture(t)
+	f.mustLogIn("ann", "ldap", "1")
+	d.ids["anna"] = "1"
+	f.want("root", "DisableSubject", "{'subject':'user:anna'}", "applies to user:ann,")
+	f.want("auditor", "DescribeUser", "{'name':'anna'}", "'name':'ann'", "'disabled':true")
+	f.want("root", "DisableSubject", "{'subject':'user:anna','enable':true}", "applies to user:ann,")
+	f.want("auditor", "DescribeUser", "{'name':'ann'}", "!'disabled':true")
+	f.want("dev", "Offboard", "{'subject':'user:anna'}", "!applies to")
+	f.want("root", "Offboard", "{'subject':'user:anna','action':'OFFBOARD_ACTION_DELETE'}", "applies to user:ann,")
+	f.want("auditor", "DescribeUser", "{'name':'ann'}", "not_found")
+}
+
+func TestFreeingANameDeletesNoRenamedUser(t *testing.T) {
+	const free = "{'subject':'user:ann','action':'OFFBOARD_ACTION_DELETE','removeRoles':true"
+	f, d := newIdentityFixture(t)
+	f.mustLogIn("ann", "ldap", "1")
+	f.mustLogIn("ben", "ldap", "2")
+	f.want("root", "SetProjectMember", member("web", "user:ann", "developer"))
+	d.ids["ann"] = "outage"
+	f.want("root", "Offboard", free+",'dryRun':true}", "was not checked")
+	d.ids["anna"], d.ids["ann"] = "1", "2"
+	f.want("root", "Offboard", free+"}", "failed_precondition", "`pontoon user move ann anna`")
+	f.want("root", "MoveUsers", "{'users':[{'name':'ann','newName':'anna'}]}", "changed")
+	f.want("root", "Offboard", free+"}", "!user:ben")
+	f.wantAccess("user:anna", "push", "web/app", allowed)
+	f.mustLogIn("ann", "ldap", "2")
+}
+
+func TestSecretsOfADeletedUserCanBeRevoked(t *testing.T) {
+	for _, action := range []string{"DISABLE", "DELETE"} {
+		f, _ := newProjectFixture(t)
+		f.mustLogIn("ann", "corp", "1")
+		f.want("root", "SetProjectMember", member("web", "user:ann", "admin"))
+		f.want("ann", "CreateRobot", "{'name':'web/ci','role':'developer'}")
+		f.want("root", "Offboard", "{'subject':'user:ann','action':'OFFBOARD_ACTION_DELETE','removeRoles':true}")
+		f.want("root", "Offboard", "{'subject':'user:ann','action':'OFFBOARD_ACTION_"+action+"','revoke':true}", "'state':'revoked'")
+	}
+}

@@ -17,6 +17,10 @@ import (
 type Identities interface {
 	// DirectoryAccount returns the account that the LDAP directory has for a name now, or KIND_UNKNOWN.
 	DirectoryAccount(ctx context.Context, name string) (*metav1.Account, error)
+	// RenamedEntry returns the present name of the LDAP entry with an ID, or "" if it still has the given name, is gone or is locked.
+	RenamedEntry(ctx context.Context, name, id string) (string, error)
+	// ReserveName creates the account of an LDAP user who has not logged in.
+	ReserveName(ctx context.Context, subject string) error
 	// CheckProviderName returns KIND_INVALID if no user of an OIDC issuer can have a name.
 	CheckProviderName(source, name string) error
 	// PrepareLocalMove completes a move whose result is a local user. user is the local user of the former name, or nil.
@@ -25,6 +29,9 @@ type Identities interface {
 
 // Values of UserOutcome.outcome.
 const outcomeChanged, outcomeUnchanged, outcomeSkipped = "changed", "unchanged", "skipped"
+
+// disabledKeepsID explains why a user is not confirmed. Without the ID, a rename would end the block.
+const disabledKeepsID = "is disabled, and keeps the former ID until it is enabled"
 
 // identityService implements IdentityService.
 type identityService struct{ *accessService }
@@ -63,8 +70,9 @@ func skip(user *adminv1.UserOutcome, err error) error {
 // confirmation is the planned change of one account.
 type confirmation struct {
 	*adminv1.UserOutcome
-	old  *metav1.Account
-	note *metav1.NoteAccount
+	old      *metav1.Account
+	disabled bool
+	note     *metav1.NoteAccount
 }
 
 func confirming(notes ...*metav1.NoteAccount) *metav1.Command {
@@ -123,7 +131,8 @@ func (a accounts) selectConfirmations(req *adminv1.ConfirmUsersRequest) (all []*
 			return nil, err
 		}
 		c := &confirmation{UserOutcome: &adminv1.UserOutcome{Name: strings.TrimPrefix(subject, policy.KindUser)}}
-		c.old = a.externalAccount(subject)
+		c.old, c.disabled = a.externalAccount(subject), a.isDisabled(subject)
+		isOIDC := c.old.GetSource() != policy.SourceLDAP
 		switch {
 		case c.old == nil:
 			c.Outcome, c.Detail = outcomeSkipped, "is not a user from LDAP or OIDC"
@@ -131,7 +140,11 @@ func (a accounts) selectConfirmations(req *adminv1.ConfirmUsersRequest) (all []*
 			c.Outcome, c.Detail = outcomeSkipped, c.old.GetSource()+" is not in this node's configuration"
 		case source != "" && c.old.GetExpired():
 			c.Outcome, c.Detail = outcomeSkipped, "left the directory over a day ago, so only a confirmation by name applies"
-		case source != "" && source != policy.SourceLDAP && meta.LoginOverdue(c.old, time.Now().UnixNano()):
+		case isOIDC && c.disabled:
+			c.Outcome, c.Detail = outcomeSkipped, disabledKeepsID
+		case source != "" && isOIDC && c.old.GetAbsent():
+			c.Outcome, c.Detail = outcomeSkipped, "is no longer admitted, so only a confirmation by name applies"
+		case source != "" && isOIDC && meta.LoginOverdue(c.old, time.Now().UnixNano()):
 			c.Outcome, c.Detail = outcomeSkipped, "did not log in after a confirmation or move, so only a confirmation by name applies"
 		}
 		all = append(all, c)
@@ -155,6 +168,13 @@ func (s identityService) planConfirmation(ctx context.Context, c *confirmation) 
 	if account.GetId() != "" && account.GetId() == c.old.GetId() && !c.old.GetExpired() {
 		c.Outcome = outcomeUnchanged
 		return nil
+	}
+	if c.disabled {
+		now, err := s.renamedEntry(ctx, policy.KindUser+c.GetName(), c.old)
+		if now != "" || err != nil {
+			c.Outcome, c.Detail = outcomeSkipped, disabledKeepsID+"; the directory has that ID as "+now
+			return err
+		}
 	}
 	if c.old.GetAbsent() {
 		detail += ", who has been missing since " + stampTime(c.old.GetChanged()).AsTime().Format(time.RFC3339)

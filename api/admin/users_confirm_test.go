@@ -15,6 +15,8 @@ import (
 type listedDirectory struct {
 	Elsewhere
 	ids map[string]string
+	// reserved has the subjects of the calls of ReserveName.
+	reserved map[string]bool
 }
 
 func (listedDirectory) Sources() []string { return []string{policy.SourceLDAP, "corp"} }
@@ -29,9 +31,26 @@ func (d listedDirectory) DirectoryAccount(_ context.Context, name string) (*meta
 	return &metav1.Account{Source: policy.SourceLDAP, Id: d.ids[name]}, nil
 }
 
+func (d listedDirectory) RenamedEntry(ctx context.Context, name, id string) (string, error) {
+	if _, err := d.DirectoryAccount(ctx, name); meta.KindOf(err) == metav1.Kind_KIND_UNAVAILABLE {
+		return "", err
+	}
+	for other := range d.ids {
+		if d.ids[other] == id && other != name {
+			return other, nil
+		}
+	}
+	return "", nil
+}
+
+func (d listedDirectory) ReserveName(_ context.Context, subject string) error {
+	d.reserved[subject] = true
+	return nil
+}
+
 func newIdentityFixture(t *testing.T) (*accessFixture, listedDirectory) {
 	f, _ := newProjectFixture(t)
-	d := listedDirectory{ids: map[string]string{}}
+	d := listedDirectory{ids: map[string]string{}, reserved: map[string]bool{}}
 	f.serve(func(c *Config) { c.Elsewhere, c.Identities = d, d })
 	return f, d
 }
@@ -138,4 +157,19 @@ func TestNameThatChangedOnlyInCaseCanBeFreed(t *testing.T) {
 	f.want("root", "Offboard", "{'subject':'user:Ann','action':'OFFBOARD_ACTION_DELETE','removeRoles':true}")
 	f.want("root", "ListUsers", "{}", "!renamedTo")
 	f.wantAccess("user:ann", "push", "web/app", allowed)
+}
+
+func TestConfirmationDoesNotUnblockAnybody(t *testing.T) {
+	f, d := newIdentityFixture(t)
+	for name, source := range map[string]string{"ann": "corp", "ben": "ldap", "cat": "ldap"} {
+		f.mustLogIn(name, source, name)
+		f.mustCommand("", `disable_subject {subject: "user:`+name+`" disabled: true}`)
+	}
+	f.mustCommand("", `note_account {subject: "user:dan" account {source: "corp" id: "dan" absent: true}}`)
+	d.ids["benny"], d.ids["ben"], d.ids["cat"] = "ben", "namesake", "rebuilt"
+	f.want("root", "ConfirmUsers", "{'allFrom':'corp'}", "!changed", "is disabled", "no longer admitted")
+	f.want("root", "ConfirmUsers", "{'allFrom':'ldap'}", "'ben','outcome':'skipped'", "'cat','outcome':'changed'")
+	if f.logIn("anna", "corp", "ann") == nil || f.logIn("benny", "ldap", "ben") == nil || f.logIn("kate", "ldap", "rebuilt") == nil {
+		t.Error("a rename has unblocked a disabled person")
+	}
 }

@@ -25,6 +25,8 @@ type plannedMove struct {
 	// account and local are the user's rows before the move, and existing is the account that already has the new name. Each may be nil.
 	account, existing *metav1.Account
 	local             *metav1.User
+	// inBulk is true unless the request names only this user.
+	inBulk bool
 }
 
 func moving(moves ...*metav1.UserMove) *metav1.Command {
@@ -101,6 +103,7 @@ func (a accounts) classifyMove(m *metav1.UserMove, req *adminv1.MoveUsersRequest
 	from, to := m.GetSubject(), m.GetNewSubject()
 	outcome := &adminv1.UserOutcome{Name: strings.TrimPrefix(from, policy.KindUser), NewName: strings.TrimPrefix(to, policy.KindUser)}
 	p := &plannedMove{UserOutcome: outcome, move: m, from: a.sourceOf(from), account: a.externalAccount(from), local: a.state.User(from)}
+	p.inBulk = len(req.GetUsers()) != 1
 	taken := ""
 	if from != to {
 		taken, p.existing = a.sourceOf(to), a.externalAccount(to)
@@ -118,8 +121,6 @@ func (a accounts) classifyMove(m *metav1.UserMove, req *adminv1.MoveUsersRequest
 		p.Outcome = outcomeUnchanged
 	case from == caller:
 		p.Detail = "you cannot move your own user: ask another admin, or use the admin socket of a node"
-	case p.account.GetAbsent() && req.GetAllFrom() != "":
-		p.Detail = "has left the directory, so only a move by name applies"
 	case m.GetMerge() && taken != p.to:
 		p.Detail = "the new name belongs to a user from " + taken
 	case m.GetMerge() && !req.GetMerge() && !movedBefore:
@@ -156,10 +157,27 @@ func (s identityService) planMove(ctx context.Context, p *plannedMove, out *admi
 		if err != nil {
 			return err
 		}
-		p.Outcome, p.Detail = outcomeChanged, cmp.Or(p.from, "no account")+" to "+cmp.Or(p.to, "no account")+note
-		if lost := v.rulesLostBy(known, p.move, after.Access()); len(lost) > 0 {
-			p.Detail += "; unless a group of the new source grants them, these rules no longer apply: " + joinFirst(lost)
+		restarts, err := v.restartedBy(p, known.loginMethods, after.Access())
+		if err != nil {
+			return err
 		}
+		if departure := p.departure(restarts); departure != "" {
+			if p.inBulk {
+				p.Outcome, p.Detail = outcomeSkipped, departure+", so only a move by name applies"
+				return nil
+			}
+			note += "; " + departure
+		}
+		p.Outcome, p.Detail = outcomeChanged, cmp.Or(p.from, "no account")+" to "+cmp.Or(p.to, "no account")+note
+		list := func(label string, names []string) {
+			if len(names) > 0 {
+				p.Detail += "; " + label + ": " + joinFirst(names)
+			}
+		}
+		lost, gained := v.ruleChanges(known, p, after.Access())
+		list("unless a group of the new source grants them, these rules no longer apply", lost)
+		list("these rules now apply", gained)
+		list("these stopped replication rules and webhooks start again", restarts)
 		out.Edits = append(out.Edits, v.fileEdits(p.move)...)
 		return nil
 	})
@@ -194,14 +212,45 @@ func (s identityService) prepareLogin(ctx context.Context, p *plannedMove) (note
 	return note, err
 }
 
-// rulesLostBy returns the rules that apply to a user only before a move, through the former source or its groups.
-func (v callerView) rulesLostBy(known accounts, m *metav1.UserMove, after meta.Access) []string {
+// departure describes the evidence that the user of a prepared move has left, or returns "" if there is none. An LDAP user whom the
+// directory has under the new name has not left.
+func (p *plannedMove) departure(restarts []string) string {
+	wasRenamed := p.to == policy.SourceLDAP && meta.IsSameUser(p.account, p.move.GetAccount())
+	switch {
+	case p.account.GetAbsent() && !wasRenamed:
+		return "has left " + p.from
+	case p.from == "" && len(restarts) > 0:
+		return "has left the htpasswd file, or was deleted"
+	}
+	return ""
+}
+
+// restartedBy returns the mirrors and webhooks of a user that can run only after a move.
+func (v callerView) restartedBy(p *plannedMove, l loginMethods, after meta.Access) (names []string, _ error) {
+	all, err := v.Automations("")
+	for _, x := range all {
+		if p.to == "" || x.Creator.GetSubject() != p.move.GetSubject() || l.stopReason(v.Access(), x) == "" {
+			continue
+		}
+		if next, _ := after.Automation(x.Kind, x.Name); after.CheckCreator(next) == nil {
+			names = append(names, x.Name)
+		}
+	}
+	return names, err
+}
+
+// ruleChanges returns the rules that apply to a user only before a move, and those that apply only after it.
+func (v callerView) ruleChanges(known accounts, p *plannedMove, after meta.Access) (lost, gained []string) {
 	rulesOf := func(rules *policy.Rules, id policy.Identity) []string {
 		return allNames(slices.Collect(rules.For(id, nil).Rules("")))
 	}
-	account := after.Account(m.GetNewSubject())
-	moved := policy.Identity{Subject: m.GetNewSubject(), Source: account.GetSource(), Groups: account.GetGroups()}
-	return without(rulesOf(v.rules(), v.simulateLogin(known, m.GetSubject())), rulesOf(after.Rules(), moved))
+	id, account := v.simulateLogin(known, p.move.GetSubject()), after.Account(p.move.GetNewSubject())
+	if p.from == "" {
+		id.Source = p.to // An empty source would match the rules for htpasswd users.
+	}
+	moved := policy.Identity{Subject: p.move.GetNewSubject(), Source: account.GetSource(), Groups: account.GetGroups()}
+	before, now := rulesOf(v.rules(), id), rulesOf(after.Rules(), moved)
+	return without(before, now), without(now, before)
 }
 
 // fileEdits returns the entries with the former name of a move that a file may define. Those are the entries that a source manages,

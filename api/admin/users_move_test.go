@@ -60,3 +60,31 @@ func TestMoveSkipsNamesThatTheProviderDoesNotSend(t *testing.T) {
 	f.want("root", "MoveUsers", "{'users':[{'name':'dev','newName':'dev@corp'}],'source':'corp'}", "skipped", "there is user:Dev@corp")
 	f.want("root", "MoveUsers", "{'allFrom':'htpasswd','source':'corp'}", "expected an address", "!changed")
 }
+
+func TestMoveOfSeveralUsersSkipsThoseWhoHaveLeft(t *testing.T) {
+	f, d := newIdentityFixture(t)
+	for _, name := range []string{"ann", "ben", "cat"} {
+		f.mustLogIn(name, "ldap", name)
+	}
+	f.want("root", "SetProjectMember", member("web", "user:ann", "admin"))
+	f.createWebhook("ann", "web/w")
+	f.mustCommand("", `note_account {subject: "user:ann" account {source: "ldap" id: "ann" absent: true}}`)
+	f.mustCommand("", `note_account {subject: "user:cat" account {source: "ldap" id: "cat" absent: true}}`)
+	const ann = "{'name':'ann','newName':'ann@corp'}"
+	f.want("root", "MoveUsers", "{'source':'corp','users':["+ann+",{'name':'ben','newName':'ben@corp'}]}", "has left ldap, so only", "changed")
+	d.ids["kate"], d.ids["anna"] = "cat", "namesake"
+	f.want("root", "MoveUsers", "{'users':[{'name':'ann','newName':'anna'},{'name':'cat','newName':'kate'}]}",
+		"'ann','outcome':'skipped'", "'cat','outcome':'changed'")
+	f.wantOwned("ann", "web/w stopped ann")
+	f.want("root", "MoveUsers", "{'source':'corp','users':["+ann+"]}", "changed", "has left ldap", "start again: web/w")
+}
+
+func TestMoveNamesTheGainedRules(t *testing.T) {
+	f, _ := newIdentityFixture(t)
+	f.mustLogIn("ann", "ldap", "1")
+	f.want("root", "SetProjectMember", member("web", "user:unused", "viewer"))
+	f.want("root", "ApplyObjects", "{'objects':[{'name':'staff','accessRule':{'who':['login:htpasswd'],'role':'viewer','repositories':['base/**']}}]}")
+	for _, name := range []string{"ann", "unused"} {
+		f.want("root", "MoveUsers", "{'source':'local','users':[{'name':'"+name+"'}]}", "these rules now apply: staff'")
+	}
+}

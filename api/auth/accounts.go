@@ -2,6 +2,8 @@ package auth
 
 import (
 	"cmp"
+	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -134,6 +136,36 @@ func (a *Authenticator) keepFormerID(account *metav1.Account, former []string) e
 		}
 		return nil
 	})
+}
+
+// suspendIfNotAdmitted suspends the account of a person whose login has failed with a NotAdmittedError. That stops the person's
+// tokens, sessions, mirrors and webhooks until a login succeeds.
+func (a *Authenticator) suspendIfNotAdmitted(ctx context.Context, loginErr error) {
+	var person *NotAdmittedError
+	if !errors.As(loginErr, &person) || a.cfg.Standby {
+		return
+	}
+	var note *metav1.NoteAccount
+	err := a.viewLocal(func(v *meta.View) error {
+		for _, id := range person.IDs {
+			account := &metav1.Account{Source: person.Issuer, Id: id, Absent: true}
+			subject, _ := v.Access().Holder(account) // the View retains a storage error
+			if row := v.Access().Account(subject); row != nil && !row.GetAbsent() {
+				note = &metav1.NoteAccount{Subject: subject, Account: account, Seen: row.GetChanged().GetIndex()}
+			}
+		}
+		return v.Err()
+	})
+	if note != nil {
+		err = a.propose(context.WithoutCancel(ctx), noting(note))
+	}
+	if err != nil {
+		a.cfg.Log.WarnContext(ctx, "a user whom people.allow does not admit was not suspended", "user", note.GetSubject(), "error", err)
+	}
+}
+
+func noting(note *metav1.NoteAccount) *metav1.Command {
+	return &metav1.Command{Kind: &metav1.Command_NoteAccount{NoteAccount: note}}
 }
 
 // checkExternalLoginsSupported rejects logins through external identity providers until the cluster's command version

@@ -1,6 +1,8 @@
 package auth
 
 import (
+	"errors"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -128,4 +130,116 @@ func TestNoRoleIsReservedWhileMostUsersAreMissing(t *testing.T) {
 		w.people["dan"] = dan
 		d.wantPull(as("dan", "d"), "yes")
 	})
+}
+
+func TestLockedMajorityIsSuspended(t *testing.T) {
+	withProviders(t, func(d *testNode, _ *ledger, w *fakeProviders) {
+		carla, dan, fay := d.bearer(as("carla", "c")), d.bearer(as("dan", "d")), d.bearer(as("fay", "f"))
+		w.errs = map[string]error{"carla": ErrLocked, "dan": ErrLocked}
+		d.expect(d.recheck(d.t.Context()), "nil")
+		d.wantPull(carla, "no longer in the directory")
+		d.wantPull(dan, "no longer in the directory")
+		d.wantPull(fay, "yes")
+	})
+}
+
+func TestDuplicateNameDoesNotPreventARecheck(t *testing.T) {
+	withProviders(t, func(d *testNode, _ *ledger, w *fakeProviders) {
+		dan, eve, duplicate := d.bearer(as("dan", "d")), d.bearer(as("eve", "e")), errors.New("several entries")
+		w.errs = map[string]error{"dan": duplicate, "eve": duplicate}
+		w.people["eve"] = Person{"eve", "e", []string{"dev"}}
+		d.expect(d.recheck(d.t.Context()), "several entries")
+		d.wantPull(dan, "yes")
+		d.wantPull(eve, "DENIED")
+		w.people["dan"] = Person{"dan", "d", nil}
+		d.expect(d.recheck(d.t.Context()), "several entries")
+		d.wantPull(dan, "DENIED")
+		w.errs = map[string]error{"dan": duplicate, "d": ErrLocked}
+		d.expect(d.recheck(d.t.Context()), "nil")
+		d.wantPull(dan, "no longer in the directory")
+	})
+}
+
+func TestDisabledPersonStaysBlockedAfterARename(t *testing.T) {
+	withProviders(t, func(d *testNode, l *ledger, w *fakeProviders) {
+		d.wantPull(as("dan", "d"), "yes") // the others have not logged in
+		for _, name := range []string{"dan", "fay", "Carla"} {
+			l.do("disable_subject {subject: 'user:" + name + "' disabled: true}")
+		}
+		d.expect(d.recheck(d.t.Context()), "nil")
+		for _, name := range []string{"dan", "fay", "carla"} {
+			w.people[name+"2"] = Person{name + "2", name[:1], []string{"dev"}}
+			w.people[name] = Person{name, "new " + name, nil}
+			if name != "carla" {
+				d.wantPull(as(name, "new "+name), "belongs to another user")
+			}
+			d.wantPull(as(name+"2", name[:1]), "is the same person")
+		}
+	})
+}
+
+func TestRenamedEntryIsFoundByID(t *testing.T) {
+	withProviders(t, func(d *testNode, _ *ledger, w *fakeProviders) {
+		w.people["danny"], w.people["dan"] = Person{"danny", "d", nil}, Person{"dan", "new", nil}
+		for id, want := range map[string]string{"d": "danny", "new": "", "gone": ""} {
+			if got, err := d.RenamedEntry(d.t.Context(), "dan", id); got != want || err != nil {
+				t.Errorf("%s: got %q, %v; want %q", id, got, err, want)
+			}
+		}
+	})
+}
+
+func TestRejectedSingleSignOnSuspendsTheAccount(t *testing.T) {
+	withProviders(t, func(d *testNode, _ *ledger, _ *fakeProviders) {
+		token := func(id, group string) string { return idToken("", &Person{"gil", id, []string{group}}) }
+		earlier := d.exchange(token("1", "dev"))
+		d.expect(d.exchange(token("2", "former")), "not admitted")
+		d.wantPull(as("gil", token("1", "former")), "not admitted")
+		d.wantPull(earlier, "yes")
+		d.expect(d.exchange(token("1", "former")), "not admitted")
+		d.wantPull(earlier, "UNAUTHENTICATED")
+		d.wantPull(d.exchange(token("1", "dev")), "yes")
+		d.wantPull(earlier, "yes")
+	})
+}
+
+func TestTokensNeedTheSameLineAfterARemovalWithARestart(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l, ann, ben := newLedger(t), entry(t, "ann", "ann"), entry(t, "ben", "ben")
+		token := basic("ann", l.issue("user:ann", ""))
+		restart := func(node, lines string) *testNode {
+			d := l.newNodeWithFile(t, node, file(t, lines))
+			d.expect(errors.Join(d.revokeLines(t.Context()), d.recordUsers(t.Context())), "nil")
+			return d
+		}
+		restart("n1", ann+ben).wantPull(token, "yes")
+		restart("n1", ben)
+		restart("n2", ann+ben) // an outdated file ends no suspension
+		restart("n1", entry(t, "ann", "namesake")+ben).wantPull(token, "create a new token")
+		restart("n1", ann+ben).wantPull(token, "yes")
+	})
+}
+
+func TestRolesOfAFormerHtpasswdUserStayReserved(t *testing.T) {
+	for name, c := range map[string]struct {
+		before         time.Duration
+		decision, want string
+	}{
+		"removed at once": {0, "remove_roles {subject: 'user:ann'}", "DENIED"},
+		"removed later":   {2 * flushInterval, "move_users {moves {subject: 'user:ann' new_subject: 'user:ann' account {source: 'ldap' id: 'a'}}}", "yes"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withProviders(t, func(d *testNode, l *ledger, _ *fakeProviders) {
+				l.do(strings.Replace(roleOfDan, "user:dan", "user:ann", 1))
+				d.run()
+				time.Sleep(c.before)
+				rewrite(d.t, d.cfg.Path, entry(d.t, "ben", "ben"))
+				time.Sleep(2 * flushInterval)
+				d.expect(d.recheck(d.t.Context()), "nil")
+				d.wantPull(as("ann", "a"), "another user, from the htpasswd file")
+				l.do(c.decision)
+				d.wantPull(as("ann", "a"), c.want)
+			})
+		})
+	}
 }

@@ -145,7 +145,7 @@ func (a *Authenticator) byCode(r *http.Request, trip Trip) (*login, error) {
 	l.personID = account.GetId()
 	actor := policy.Identity{Name: l.Name, Method: l.Method, Address: a.cfg.ClientAddress(r)} // the node acts, under the user's name
 	note := &metav1.NoteAccount{Subject: subject, Account: account}
-	return l, a.proposeAs(r.Context(), actor, &metav1.Command{Kind: &metav1.Command_NoteAccount{NoteAccount: note}})
+	return l, a.proposeAs(r.Context(), actor, noting(note))
 }
 
 // redeem returns the verified ID token of a person, and checks that it was issued for this login.
@@ -160,6 +160,7 @@ func (a *Authenticator) redeem(r *http.Request, trip Trip) (*IDToken, error) {
 	}
 	token, err := a.cfg.Elsewhere.verify(r.Context(), raw, accessToken)
 	if err != nil {
+		a.suspendIfNotAdmitted(r.Context(), err)
 		return nil, providerError(err)
 	}
 	nonce := token.Claims["nonce"]

@@ -156,6 +156,23 @@ func (a *Authenticator) DirectoryAccount(ctx context.Context, name string) (*met
 	return accountOf(policy.SourceLDAP, p), nil
 }
 
+// RenamedEntry returns the present name of the LDAP entry with an ID. It returns "" if the entry still has the given name, or if it
+// is gone or locked. The node must have a directory.
+func (a *Authenticator) RenamedEntry(ctx context.Context, name, id string) (string, error) {
+	p, err := a.cfg.Elsewhere.Directory.Lookup(ctx, name)
+	if err == nil && p.ID == id {
+		return "", nil
+	}
+	p, err = a.cfg.Elsewhere.lookupID(ctx, id)
+	switch {
+	case errors.Is(err, ErrUnavailable):
+		return "", providerError(err)
+	case strings.EqualFold(p.Name, name):
+		return "", nil
+	}
+	return p.Name, nil
+}
+
 // bind authenticates against the LDAP directory and records account changes in the metadata.
 func (a *Authenticator) bind(ctx context.Context, in lane, req bindRequest) (p boundPerson, err error) {
 	_, busy := a.directory.queue.run(in, func() bool {
@@ -177,7 +194,7 @@ func (a *Authenticator) bind(ctx context.Context, in lane, req bindRequest) (p b
 		return p, err
 	}
 	note, needsWrite := &metav1.NoteAccount{Subject: policy.KindUser + p.Name, Account: accountOf(policy.SourceLDAP, p.Person)}, false
-	command := &metav1.Command{Kind: &metav1.Command_NoteAccount{NoteAccount: note}}
+	command := noting(note)
 	err = cmp.Or(a.checkAccount(p.Name, note.GetAccount()), a.viewLocal(func(v *meta.View) (err error) {
 		previous := v.Access().Account(note.GetSubject())
 		if err := checkStableID(previous, p.Person); err != nil {

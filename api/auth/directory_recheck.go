@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -53,7 +54,7 @@ func (a *Authenticator) Rechecked(context.Context) error {
 
 // recheckRound collects the results of looking up all accounts.
 type recheckRound struct {
-	// losses holds the commands that end an account or remove all its groups. updates holds the other changes.
+	// losses holds the commands that end a missing account or remove all groups of an account. updates holds the other changes.
 	updates, losses []*metav1.Command
 	// present counts the accounts that were not absent before. lost has those of them that are in losses.
 	present int
@@ -117,46 +118,56 @@ func (a *Authenticator) recheck(ctx context.Context) (err error) {
 	return cmp.Or(err, a.reserveNamedUsers(ctx))
 }
 
-// reserveNamedUsers creates the accounts of directory users who have a role but have not logged in, so that the role does not pass
-// to a later entry with the name.
+// reserveNamedUsers calls ReserveName for the names that have a role or are disabled.
 func (a *Authenticator) reserveNamedUsers(ctx context.Context) error {
 	var subjects []string
 	err := a.viewLocal(func(v *meta.View) error {
+		disabled, err := v.Access().Disabled()
+		subjects = slices.AppendSeq(v.Access().Rules().NamedUsers(), maps.Keys(disabled))
+		return err
+	})
+	for i := 0; i < len(subjects) && err == nil; i++ {
+		health.Progress(ctx)
+		err = a.ReserveName(ctx, subjects[i])
+	}
+	if errors.Is(err, ErrUnavailable) {
+		return nil // the directory's own health check reports an outage
+	}
+	return err
+}
+
+// ReserveName creates the account of a directory user who has not logged in, so that the name's roles or disabled state belong to
+// the present entry. It does nothing if the name or the entry has a user, or cannot have one. The node must have a directory.
+func (a *Authenticator) ReserveName(ctx context.Context, subject string) error {
+	name, isUser := strings.CutPrefix(subject, policy.KindUser)
+	mayBeOIDC, isFree := len(a.providers()) > 0 && strings.Contains(name, "@"), false
+	err := a.viewLocal(func(v *meta.View) error {
 		access := v.Access()
-		subjects = slices.DeleteFunc(access.Rules().NamedUsers(), func(subject string) bool {
-			mayBeOIDC := len(a.providers()) > 0 && strings.Contains(subject, "@")
-			return access.Identities() != nil || mayBeOIDC || access.Account(subject) != nil ||
-				a.checkSource(access, strings.TrimPrefix(subject, policy.KindUser), policy.SourceLDAP) != nil
-		})
+		isFree = access.Identities() == nil && access.Account(subject) == nil && a.checkSource(access, name, policy.SourceLDAP) == nil
 		return nil
 	})
-	if err != nil {
+	if err != nil || !isUser || !isFree || mayBeOIDC {
 		return err
 	}
-	for _, subject := range subjects {
-		health.Progress(ctx)
-		p, err := a.cfg.Elsewhere.Directory.Lookup(ctx, strings.TrimPrefix(subject, policy.KindUser))
-		if errors.Is(err, ErrUnavailable) {
-			return nil // the directory's own health check reports an outage
-		}
-		note := &metav1.NoteAccount{Subject: subject, Account: accountOf(policy.SourceLDAP, p)}
-		if err != nil || policy.KindUser+p.Name != subject || a.checkAccount(p.Name, note.GetAccount()) != nil {
-			continue
-		}
-		command, holder := &metav1.Command{Kind: &metav1.Command_NoteAccount{NoteAccount: note}}, ""
-		rejection := a.viewLocal(func(v *meta.View) error {
-			holder, _ = v.Access().Holder(note.GetAccount()) // Try reads the same row
-			_, err := v.Try(command)
-			return err
-		})
-		if rejection != nil || holder != "" {
-			continue
-		}
-		if err := a.propose(ctx, command); err != nil {
-			return err
-		}
+	p, err := a.cfg.Elsewhere.Directory.Lookup(ctx, name)
+	if errors.Is(err, ErrUnavailable) {
+		return err
 	}
-	return nil
+	if !strings.EqualFold(p.Name, name) { // p is empty after any other error
+		return nil
+	}
+	note, accepted := &metav1.NoteAccount{Subject: subject, Account: accountOf(policy.SourceLDAP, p)}, false
+	err = a.viewLocal(func(v *meta.View) error {
+		holder, err := v.Access().Holder(note.GetAccount())
+		_, rejection := v.Try(noting(note))
+		mayLogIn := p.Name == name && checkNotPreDisabled(v.Access(), subject) == nil
+		accepted = holder == "" && rejection == nil && (mayLogIn || v.Access().IsDisabled(subject))
+		return err
+	})
+	if err != nil || !accepted {
+		return err
+	}
+	return a.propose(ctx, noting(note))
 }
 
 func reassignedError(names []string) error {
@@ -188,6 +199,13 @@ func (a *Authenticator) recheckAccount(ctx context.Context, subject string, roun
 	}
 	name, seen := strings.TrimPrefix(subject, policy.KindUser), previous.GetChanged()
 	p, err := a.cfg.Elsewhere.Directory.Lookup(ctx, name)
+	var nameErr error
+	if err != nil && !errors.Is(err, ErrAbsent) && !errors.Is(err, ErrUnavailable) { // several entries have the name
+		nameErr = fmt.Errorf("look up %s: %w", subject, err)
+		p, err = a.cfg.Elsewhere.lookupID(ctx, previous.GetId())
+		// A new group may be meant for another entry, because groups can list their members by name.
+		p.Groups = slices.DeleteFunc(slices.Clone(p.Groups), func(g string) bool { return !slices.Contains(previous.GetGroups(), g) })
+	}
 	if err = cmp.Or(err, checkStableID(previous, p)); err != nil && !errors.Is(err, ErrAbsent) {
 		return fmt.Errorf("look up %s: %w", subject, err)
 	}
@@ -198,23 +216,22 @@ func (a *Authenticator) recheckAccount(ctx context.Context, subject string, roun
 		round.reassigned = append(round.reassigned, name)
 	}
 	if !found || reassigned {
-		current = &metav1.Account{Source: policy.SourceLDAP, Id: previous.GetId(), Absent: true}
+		current, nameErr = &metav1.Account{Source: policy.SourceLDAP, Id: previous.GetId(), Absent: true}, nil
 	}
 	if !previous.GetAbsent() {
 		round.present++
 	}
-	note := &metav1.NoteAccount{Subject: subject, Account: current, Seen: seen.GetIndex()}
-	c := &metav1.Command{Kind: &metav1.Command_NoteAccount{NoteAccount: note}}
+	c := noting(&metav1.NoteAccount{Subject: subject, Account: current, Seen: seen.GetIndex()})
 	switch same := meta.SameAccount(previous, current); {
 	case same && previous.GetExpired() && a.isReserved(subject):
 	case same && previous.GetAbsent() && time.Since(time.Unix(0, seen.GetWallTime())) > forgetAfter:
 		c.Kind = &metav1.Command_ForgetAccount{ForgetAccount: &metav1.ForgetAccount{Subject: subject, Seen: seen.GetIndex()}}
 		round.losses = append(round.losses, c)
 	case same:
-	case !previous.GetAbsent() && len(current.GetGroups()) == 0:
+	case !previous.GetAbsent() && len(current.GetGroups()) == 0 && !errors.Is(err, ErrLocked): // no wrong setting explains a lock
 		round.losses, round.lost = append(round.losses, c), append(round.lost, subject)
 	default:
 		round.updates = append(round.updates, c)
 	}
-	return nil
+	return nameErr
 }

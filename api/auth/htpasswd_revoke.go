@@ -3,12 +3,14 @@ package auth
 import (
 	"context"
 	"crypto/sha256"
+	"maps"
 	"slices"
 	"strings"
 
 	"google.golang.org/protobuf/proto"
 
 	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/health"
 	"github.com/pontoon-registry/pontoon/meta/policy"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
@@ -90,28 +92,75 @@ func (a *Authenticator) proposeLine(ctx context.Context, line *metav1.NotePasswo
 // applied. Before that, the cluster's command version may not support such rows.
 func recordsLines(v *meta.View) bool { return v.Access().Rules().Policy().GetRevision() > 0 }
 
-// lineChanges returns the notes about users with personal tokens who have left this node's file, or have returned with the same
-// line. A user who returns with another line may be another person, and does not get the tokens.
-func (a *Authenticator) lineChanges(access meta.Access, set *userSet, removed []*metav1.RevokeSecret) (notes []*metav1.NotePassword) {
+// noteLine records that a user is in this node's file with a line, or has left it.
+func (a *Authenticator) noteLine(ctx context.Context, subject, line string, removed bool) error {
+	health.Progress(ctx)
+	note := &metav1.NotePassword{Subject: subject, Id: line, Removed: proto.Bool(removed)}
+	return a.propose(ctx, &metav1.Command{Kind: &metav1.Command_NotePassword{NotePassword: note}})
+}
+
+// tracksUser reports whether a name of the file has roles or personal tokens, which must not pass to a later user of the name.
+func (a *Authenticator) tracksUser(access meta.Access, subject string) (tracked bool) {
+	if access.Identities() != nil || a.cfg.Standby || access.IgnoresHtpasswd(subject) {
+		return false
+	}
+	tracked = access.Rules().Names(subject)
+	_ = access.EachSecret(subject, func(s meta.SecretItem) bool { // the View retains a storage error
+		tracked = tracked || (!s.Password() && s.GetRevoked() == nil)
+		return !tracked
+	})
+	return tracked
+}
+
+// recordUsers records the lines of the tracked users. That reserves their names, lets this node notice a removal across a restart,
+// and ends the suspension of the tokens of a user who has returned with the same line.
+func (a *Authenticator) recordUsers(ctx context.Context) error {
+	set, changed, index := a.users.snapshot(), map[string]string{}, uint64(0)
+	err := a.viewLocal(func(v *meta.View) error {
+		index = v.Index()
+		if index == set.recorded.Load() {
+			return nil
+		}
+		for name, line := range set.lines {
+			subject := policy.KindUser + name
+			if a.tracksUser(v.Access(), subject) && v.Access().HtpasswdLine(subject, a.cfg.NodeID) != line {
+				changed[subject] = line
+			}
+		}
+		return v.Err()
+	})
+	if err != nil {
+		return err
+	}
+	for subject, line := range changed {
+		if err := a.noteLine(ctx, subject, line, false); err != nil {
+			return err
+		}
+	}
+	set.recorded.Store(index)
+	return nil
+}
+
+// removedUsers returns the last lines of the tracked users who have left this node's file. A user who returns with another line may
+// be another person, and does not get the tokens.
+func (a *Authenticator) removedUsers(access meta.Access, set *userSet, removed []*metav1.RevokeSecret) map[string]string {
 	former := map[string]string{}
 	for _, line := range removed {
 		former[line.GetSubject()] = line.GetId()
 	}
-	for line, name := range set.former {
-		former[policy.KindUser+name] = line
-	}
 	_ = access.EachSecret("", func(s meta.SecretItem) bool { // the View retains a storage error
-		switch line := set.lines[strings.TrimPrefix(s.Subject, policy.KindUser)]; {
-		case s.Password() || s.GetRevoked() != nil || access.IgnoresHtpasswd(s.Subject):
-		case line == "" && former[s.Subject] != "":
-			notes = append(notes, &metav1.NotePassword{Subject: s.Subject, Id: former[s.Subject], Removed: proto.Bool(true)})
-			delete(former, s.Subject)
-		case line == s.GetRemovedLine() && slices.Contains(s.GetNodes(), a.cfg.NodeID):
-			notes = append(notes, &metav1.NotePassword{Subject: s.Subject, Id: line, Removed: proto.Bool(false)})
+		if line := access.HtpasswdLine(s.Subject, a.cfg.NodeID); line != "" {
+			former[s.Subject] = line
 		}
 		return true
 	})
-	return notes
+	for line, name := range set.former {
+		former[policy.KindUser+name] = line
+	}
+	maps.DeleteFunc(former, func(subject, _ string) bool {
+		return set.lines[strings.TrimPrefix(subject, policy.KindUser)] != "" || !a.tracksUser(access, subject)
+	})
+	return former
 }
 
 // revokeLines revokes the rows of lines that this node no longer has. It runs once for each version of the file.
@@ -124,7 +173,7 @@ func (a *Authenticator) revokeLines(ctx context.Context) error {
 		return nil
 	}
 	var removed []*metav1.RevokeSecret
-	var notes []*metav1.NotePassword
+	var users map[string]string
 	err := a.cfg.Ledger.View(ctx, meta.Read{}, func(v *meta.View) error {
 		_ = v.Access().EachSecret("", func(s meta.SecretItem) bool {
 			if s.Password() && a.isLineRemoved(set, s) {
@@ -132,16 +181,14 @@ func (a *Authenticator) revokeLines(ctx context.Context) error {
 			}
 			return true
 		})
-		if v.Access().Identities() == nil && !a.cfg.Standby {
-			notes = a.lineChanges(v.Access(), set, removed)
-		}
+		users = a.removedUsers(v.Access(), set, removed)
 		return v.Err()
 	})
 	if err != nil {
 		return err
 	}
-	for _, note := range notes {
-		if err := a.propose(ctx, &metav1.Command{Kind: &metav1.Command_NotePassword{NotePassword: note}}); err != nil {
+	for subject, line := range users {
+		if err := a.noteLine(ctx, subject, line, true); err != nil {
 			return err
 		}
 	}

@@ -56,6 +56,8 @@ type userSet struct {
 	lines   map[string]string
 	former  map[string]string
 	revoked atomic.Bool
+	// recorded is the log index of the state that recordUsers has last compared with lines.
+	recorded atomic.Uint64
 	// changed holds the time at which this process saw each user's line appear, in Unix nanoseconds. Lines from startup
 	// have no entry.
 	changed map[string]int64

@@ -23,6 +23,9 @@ func (a *Authenticator) byIDToken(r *http.Request, user, token, accessToken stri
 	}
 	idToken, err := a.cfg.Elsewhere.verify(r.Context(), token, accessToken)
 	if err != nil {
+		if r.URL.Path == LoginPath { // a token that is sent as a password lacks the claims of the userinfo endpoint
+			a.suspendIfNotAdmitted(r.Context(), err)
+		}
 		err = providerError(err)
 		a.countLogin(resultOf(err))
 		return unverifiedLogin(methodWorkload), err

@@ -3,6 +3,7 @@ package auth
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net/http"
 	"time"
 
@@ -35,7 +36,20 @@ var (
 	// ErrAbsent means that the LDAP directory is verifiably working, and that it has no such user or the user may not log
 	// in.
 	ErrAbsent = errors.New("is not in the directory")
+	// ErrLocked wraps ErrAbsent. It means that the directory has the entry, and marks it as locked, disabled or expired.
+	ErrLocked = fmt.Errorf("%w, except as a locked or expired account", ErrAbsent)
 )
+
+// NotAdmittedError means that a person's ID token is valid, but that people.allow of its issuer does not admit the person.
+type NotAdmittedError struct {
+	// Issuer is the name of the entry in auth.oidc.
+	Issuer string
+	// IDs holds Person.ID, and its values under the issuer's former URLs.
+	IDs     []string
+	Message string
+}
+
+func (e *NotAdmittedError) Error() string { return e.Message }
 
 // Person is a user as described by an OIDC issuer or the LDAP directory.
 type Person struct {
@@ -54,6 +68,17 @@ type Directory interface {
 	Login(ctx context.Context, username, password string) (Person, error)
 	// Lookup finds a Person by name. Only ErrAbsent means that the person does not exist; other errors are inconclusive.
 	Lookup(ctx context.Context, name string) (Person, error)
+}
+
+// lookupID is like Directory.Lookup, but finds a Person by ID. The Directory needs the optional method LookupID.
+func (e Elsewhere) lookupID(ctx context.Context, id string) (Person, error) {
+	d, ok := e.Directory.(interface {
+		LookupID(ctx context.Context, id string) (Person, error)
+	})
+	if !ok {
+		return Person{}, fmt.Errorf("the search by ID %w", ErrUnavailable)
+	}
+	return d.LookupID(ctx, id)
 }
 
 // Issuers is the set of OIDC issuers in auth.oidc.

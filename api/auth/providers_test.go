@@ -12,6 +12,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"net/url"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -33,8 +34,10 @@ type fakeProviders struct {
 	mu     sync.Mutex // guards all below
 	people map[string]Person
 	fault  error
-	hangs  bool
-	binds  int
+	// errs has the results of searches for single names or IDs.
+	errs  map[string]error
+	hangs bool
+	binds int
 	// unpinned makes CheckTrust reject every trust mapping as too broad.
 	unpinned bool
 }
@@ -48,11 +51,25 @@ func (w *fakeProviders) change(fn func()) {
 func (w *fakeProviders) Lookup(_ context.Context, name string) (Person, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+	if err := w.errs[name]; err != nil {
+		return Person{}, err
+	}
 	p, found := w.people[strings.ToLower(strings.TrimSpace(name))]
 	if !found {
 		return p, cmp.Or(w.fault, ErrAbsent)
 	}
 	return p, w.fault
+}
+
+func (w *fakeProviders) LookupID(_ context.Context, id string) (Person, error) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for _, p := range w.people {
+		if p.ID == id && w.errs[id] == nil {
+			return p, w.fault
+		}
+	}
+	return Person{}, cmp.Or(w.fault, w.errs[id], ErrAbsent)
 }
 
 // Login accepts the person's ID as the password.
@@ -73,6 +90,9 @@ func (w *fakeProviders) Verify(_ context.Context, token string) (*IDToken, error
 	t, err := unpack[IDToken](token)
 	if err == nil && time.Now().After(t.Expires) {
 		err = errors.New("expired")
+	}
+	if err == nil && t.Person != nil && slices.Contains(t.Person.Groups, "former") {
+		return nil, &NotAdmittedError{Issuer: t.Issuer, IDs: []string{t.Person.ID}, Message: "not admitted"}
 	}
 	return t, err
 }

@@ -55,7 +55,7 @@ func (a *Authenticator) Run(ctx context.Context) error {
 		case <-tick.C:
 		case <-a.users.changed:
 		}
-		err := errors.Join(a.revokeLines(ctx), a.flushUses(ctx), a.flushRehashes(ctx))
+		err := errors.Join(a.revokeLines(ctx), a.recordUsers(ctx), a.flushUses(ctx), a.flushRehashes(ctx))
 		if meta.KindOf(err) == metav1.Kind_KIND_UNSUPPORTED { // the uses stay queued until the upgrade is finalized
 			err = nil
 		}

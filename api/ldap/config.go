@@ -50,6 +50,8 @@ type Config struct {
 
 	secret *reread.File[string]
 	roots  *reread.File[*x509.CertPool]
+	// disabledFilter selects the disabled users of Active Directory, which Users.Filter excludes.
+	disabledFilter string
 }
 
 // Entries selects the entries below the DN Base that match Filter. Attribute holds their names.
@@ -153,8 +155,9 @@ func (c Config) withDefaults() Config {
 	if c.Profile == ActiveDirectory {
 		// Disabled accounts are excluded regardless of the filter. Distribution lists, which users can often join
 		// themselves, are not treated as groups by default.
-		const enabled = "(!(userAccountControl:1.2.840.113556.1.4.803:=2))"
-		u.Filter = "(&" + cmp.Or(u.Filter, "(objectCategory=person)(objectClass=user)") + enabled + ")"
+		const disabled = "(userAccountControl:1.2.840.113556.1.4.803:=2)"
+		users := cmp.Or(u.Filter, "(objectCategory=person)(objectClass=user)")
+		u.Filter, c.disabledFilter = "(&"+users+"(!"+disabled+"))", users+disabled
 		u.Attribute = cmp.Or(u.Attribute, "sAMAccountName")
 		g.Filter = cmp.Or(g.Filter, securityGroup)
 		g.Attribute = cmp.Or(g.Attribute, "sAMAccountName") // unlike cn, it is unique in a domain

@@ -28,6 +28,7 @@ import (
 	"strings"
 	"time"
 
+	goldap "github.com/go-ldap/ldap/v3"
 	"golang.org/x/sync/semaphore"
 
 	"github.com/pontoon-registry/pontoon/api/auth"
@@ -40,6 +41,7 @@ const maxCalls = 32
 var (
 	errUnavailable   = fmt.Errorf("the directory %w", auth.ErrUnavailable)
 	errAbsent        = fmt.Errorf("the name %w", auth.ErrAbsent)
+	errLocked        = fmt.Errorf("the name %w", auth.ErrLocked)
 	errAmbiguous     = errors.New("several entries of the directory have the name")
 	errWrongPassword = errors.New("the directory does not accept the password")
 )
@@ -98,8 +100,17 @@ func (d *Directory) Login(ctx context.Context, username, password string) (auth.
 
 // Lookup finds a user without a password. Only auth.ErrAbsent means that the user no longer exists or may not log in.
 func (d *Directory) Lookup(ctx context.Context, name string) (auth.Person, error) {
+	return d.lookup(ctx, (*conn).user, name)
+}
+
+// LookupID is like Lookup, but finds the user by auth.Person.ID. It is slow if the server has no index for that attribute.
+func (d *Directory) LookupID(ctx context.Context, id string) (auth.Person, error) {
+	return d.lookup(ctx, (*conn).userWithID, id)
+}
+
+func (d *Directory) lookup(ctx context.Context, find func(*conn, string) (*goldap.Entry, error), key string) (auth.Person, error) {
 	return d.query(ctx, func(c *conn) (auth.Person, error) {
-		entry, err := c.user(name)
+		entry, err := find(c, key)
 		if err != nil {
 			return auth.Person{}, err
 		}
@@ -109,7 +120,7 @@ func (d *Directory) Lookup(ctx context.Context, name string) (auth.Person, error
 
 // isConclusive reports whether err is a definite result from a working server.
 func isConclusive(err error) bool {
-	return err == nil || errors.Is(err, errAbsent) || errors.Is(err, errAmbiguous) || errors.Is(err, errWrongPassword)
+	return err == nil || errors.Is(err, auth.ErrAbsent) || errors.Is(err, errAmbiguous) || errors.Is(err, errWrongPassword)
 }
 
 // query tries the servers in order and returns the first conclusive result. Each gets an equal share of the remaining

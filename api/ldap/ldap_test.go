@@ -185,9 +185,12 @@ func TestBrokenDirectoryNeverReportsUserAbsent(t *testing.T) { // LDAP-1
 func TestDNIsUsedWhenIDIsUnreadable(t *testing.T) {
 	t.Parallel()
 	s := slapd.Start(t, company(), "access to attrs=entryUUID by * none", "access to * by anonymous read")
-	if p := wantPerson(t, open(t, s, func(c *Config) { c.BindDN, c.Password = "", "" }), "ann", nil); p.ID != auth.ByDN+"uid=ann,"+slapd.People || len(p.Groups) != 3 {
+	d := open(t, s, func(c *Config) { c.BindDN, c.Password = "", "" })
+	p := wantPerson(t, d, "ann", nil)
+	if p.ID != auth.ByDN+"uid=ann,"+slapd.People || len(p.Groups) != 3 {
 		t.Errorf("got %v", p)
 	}
+	wantID(t, d, p.ID, p.Name, nil)
 }
 
 func TestDisabledAccountsOfActiveDirectoryAreAbsent(t *testing.T) {
@@ -198,22 +201,45 @@ func TestDisabledAccountsOfActiveDirectoryAreAbsent(t *testing.T) {
 	s := slapd.Start(t, account("Ann", "512")+account("Ben", "514"),
 		"attributetype ( 1.2.840.113556.1.4.221 NAME 'sAMAccountName' SUP name )",
 		"attributetype ( 1.2.840.113556.1.4.8 NAME 'userAccountControl' EQUALITY integerMatch SYNTAX 1.3.6.1.4.1.1466.115.121.1.27 )",
-		"attributetype ( 1.2.840.113556.1.4.2 NAME 'objectGUID' SYNTAX 1.3.6.1.4.1.1466.115.121.1.40 )")
+		"attributetype ( 1.2.840.113556.1.4.2 NAME 'objectGUID' EQUALITY octetStringMatch SYNTAX 1.3.6.1.4.1.1466.115.121.1.40 )")
 	d := open(t, s, func(c *Config) {
 		c.Profile, c.Users.Filter, c.Groups = ActiveDirectory, "(objectClass=person)", Groups{}
 	})
 	if p := wantPerson(t, d, "ann", nil); p.Name != "Ann" || p.ID != "00ff" {
 		t.Errorf("got %v", p)
 	}
-	wantPerson(t, d, "ben", auth.ErrAbsent)
+	wantPerson(t, d, "ben", auth.ErrLocked)
+	wantID(t, d, "00ff", "Ann", nil)
+	if _, err := d.Lookup(t.Context(), "nobody"); !errors.Is(err, auth.ErrAbsent) || errors.Is(err, auth.ErrLocked) {
+		t.Errorf("got %v, want a missing entry", err)
+	}
+}
+
+func wantID(t *testing.T, d *Directory, id, name string, want error) {
+	t.Helper()
+	if p, err := d.LookupID(t.Context(), id); p.Name != name || !errors.Is(err, want) {
+		t.Errorf("%s: got %v, %v; want %q, %v (%v)", id, p, err, name, want, d.Check(t.Context()))
+	}
+}
+
+func TestEntryIsFoundByID(t *testing.T) {
+	t.Parallel()
+	const id, missing = "f0000000-0000-4000-8000-000000000001", "f0000000-0000-4000-8000-000000000002"
+	d := open(t, slapd.Start(t, company()+slapd.Person("zed", "entryUUID: "+id)))
+	wantID(t, d, id, "zed", nil)
+	for _, other := range []string{missing, "*", auth.ByDN + "uid=zed," + slapd.People, auth.ByDN + "uid=gone," + slapd.People, auth.ByDN + "o=other"} {
+		wantID(t, d, other, "", auth.ErrAbsent)
+	}
 }
 
 func TestLockedAndExpiredAccountsAreAbsent(t *testing.T) {
 	t.Parallel()
 	ended := []string{"pwdAccountLockedTime: 000001010000Z", "nsAccountLock: TRUE", "accountExpires: 132000000000000000"}
 	active := []string{"pwdAccountLockedTime: 20250101000000Z", "nsAccountLock: false", "accountExpires: 0", "accountExpires: 9223372036854775807"}
+	ended = append(ended, "pwdEndTime: 20200101000000Z", "pwdEndTime: 202001010000+0100", "krbPrincipalExpiration: 20200101000000.5Z", "shadowExpire: 1")
+	active = append(active, "pwdEndTime: 29990101000000Z", "shadowExpire: -1", "shadowExpire: 0", "shadowExpire: 99999")
 	ldif, want := company(), map[string]error{}
-	for err, attributes := range map[error][]string{auth.ErrAbsent: ended, nil: active} {
+	for err, attributes := range map[error][]string{auth.ErrLocked: ended, nil: active} {
 		for _, attribute := range attributes {
 			name := fmt.Sprint("u", len(want))
 			ldif += slapd.Person(name, "objectClass: extensibleObject", attribute)
@@ -222,6 +248,8 @@ func TestLockedAndExpiredAccountsAreAbsent(t *testing.T) {
 	}
 	d := open(t, slapd.Start(t, ldif,
 		"attributetype ( 1.3.6.1.4.1.42.2.27.8.1.17 NAME 'pwdAccountLockedTime' SUP name )",
+		"attributetype ( 1.3.6.1.4.1.42.2.27.8.1.28 NAME 'pwdEndTime' SUP name )",
+		"attributetype ( 2.16.840.1.113719.1.301.4.6.1 NAME 'krbPrincipalExpiration' SUP name )",
 		"attributetype ( 2.16.840.1.113730.3.1.610 NAME 'nsAccountLock' SUP name )",
 		"attributetype ( 1.2.840.113556.1.4.159 NAME 'accountExpires' SUP name )"))
 	for name, err := range want {

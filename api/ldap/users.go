@@ -1,6 +1,7 @@
 package ldap
 
 import (
+	"cmp"
 	"encoding/hex"
 	"errors"
 	"fmt"
@@ -79,8 +80,32 @@ func (c *conn) checkHealth() error {
 
 // user returns the only entry with the given name.
 func (c *conn) user(name string) (*goldap.Entry, error) {
-	attributes := append(idAttributes(), "pwdAccountLockedTime", "nsAccountLock", "accountExpires")
-	found, err := c.searchLimited(c.cfg.Users.request(equalityFilter(c.cfg.Users.Attribute, name), 2, attributes...))
+	return c.onlyUser(c.cfg.Users, equalityFilter(c.cfg.Users.Attribute, name))
+}
+
+// userWithID returns the entry for which idOf returns id.
+func (c *conn) userWithID(id string) (*goldap.Entry, error) {
+	users := c.cfg.Users
+	guid, _ := hex.DecodeString(id) // other IDs match no objectGUID
+	filter := "(|" + equalityFilter("entryUUID", id) + equalityFilter("nsUniqueId", id) + equalityFilter("objectGUID", string(guid)) + ")"
+	if dn, isDN := strings.CutPrefix(id, auth.ByDN); isDN {
+		if !isWithin(dn, users.Base) {
+			return nil, errAbsent
+		}
+		users.Base, filter = dn, ""
+	}
+	entry, err := c.onlyUser(users, filter)
+	if goldap.IsErrorWithCode(err, goldap.LDAPResultNoSuchObject) || (err == nil && idOf(entry) != id) {
+		return nil, cmp.Or(c.checkHealth(), errAbsent)
+	}
+	return entry, err
+}
+
+// onlyUser returns the only entry of users that matches filter.
+func (c *conn) onlyUser(users Entries, filter string) (*goldap.Entry, error) {
+	attributes := append(idAttributes(),
+		"pwdAccountLockedTime", "nsAccountLock", "accountExpires", "shadowExpire", "pwdEndTime", "krbPrincipalExpiration")
+	found, err := c.searchLimited(users.request(filter, 2, attributes...))
 	switch {
 	case err != nil:
 		return nil, err
@@ -90,21 +115,38 @@ func (c *conn) user(name string) (*goldap.Entry, error) {
 		c.warn("two entries of the directory have the same name, so neither can log in", "one", found[0].DN, "other", found[1].DN)
 		return nil, errAmbiguous
 	}
-	if err := c.checkHealth(); err != nil {
-		return nil, err
+	if c.cfg.disabledFilter != "" {
+		users.Filter = c.cfg.disabledFilter
+		found, err = c.searchLimited(users.request(filter, 1))
 	}
-	return nil, errAbsent
+	if len(found) > 0 {
+		return nil, errLocked
+	}
+	return nil, cmp.Or(err, c.checkHealth(), errAbsent)
 }
 
 // hasEnded reports whether an admin has locked an account, or it has expired. A lockout after wrong passwords is ignored, because
 // anybody can cause one.
 func hasEnded(entry *goldap.Entry) bool {
-	const permanentLock = "000001010000Z"                                                      // see slapo-ppolicy(5)
-	const ticksPerSecond, secondsBefore1970 = 10_000_000, 11_644_473_600                       // Active Directory counts from 1601
-	expires, _ := strconv.ParseInt(entry.GetEqualFoldAttributeValue("accountExpires"), 10, 64) // 0 means never
-	return entry.GetEqualFoldAttributeValue("pwdAccountLockedTime") == permanentLock ||
-		strings.EqualFold(entry.GetEqualFoldAttributeValue("nsAccountLock"), "true") ||
-		(expires > 0 && expires/ticksPerSecond-secondsBefore1970 < time.Now().Unix())
+	const permanentLock = "000001010000Z"                                // see slapo-ppolicy(5)
+	const ticksPerSecond, secondsBefore1970 = 10_000_000, 11_644_473_600 // Active Directory counts from 1601
+	const secondsPerDay = 24 * 60 * 60
+	value, now := entry.GetEqualFoldAttributeValue, time.Now().Unix()
+	ticks, _ := strconv.ParseInt(value("accountExpires"), 10, 64) // 0 means never
+	days, _ := strconv.ParseInt(value("shadowExpire"), 10, 64)    // 0 and -1 mean never
+	return value("pwdAccountLockedTime") == permanentLock || strings.EqualFold(value("nsAccountLock"), "true") ||
+		(ticks > 0 && ticks/ticksPerSecond-secondsBefore1970 < now) || (days > 0 && days <= now/secondsPerDay) ||
+		isPast(value("pwdEndTime")) || isPast(value("krbPrincipalExpiration"))
+}
+
+// isPast reports whether a Generalized Time (RFC 4517, 3.3.13) has passed. Its minutes and seconds are optional.
+func isPast(value string) bool {
+	for _, layout := range []string{"20060102150405Z0700", "200601021504Z0700", "2006010215Z0700"} {
+		if at, err := time.Parse(layout, value); err == nil {
+			return at.Before(time.Now())
+		}
+	}
+	return false
 }
 
 // ownNames returns the names of a user's entry that no other entry has. The main name must be among them.
@@ -125,7 +167,7 @@ func (c *conn) ownNames(entry *goldap.Entry, main string) (own []string, _ error
 
 func (c *conn) person(entry *goldap.Entry) (auth.Person, error) {
 	if hasEnded(entry) {
-		return auth.Person{}, errAbsent
+		return auth.Person{}, errLocked
 	}
 	name, err := c.cfg.Users.name(entry)
 	if err != nil {

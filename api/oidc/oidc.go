@@ -175,9 +175,7 @@ func (s *Issuers) verify(ctx context.Context, token, accessToken string) (*auth.
 			return nil, err
 		}
 		idToken.Person, err = e.person(idToken.Claims)
-		for _, former := range e.People.FormerIssuers {
-			idToken.FormerIDs = append(idToken.FormerIDs, claims(idToken.Claims).idAt(former))
-		}
+		idToken.FormerIDs = e.formerIDs(idToken.Claims)
 	}
 	return idToken, err
 }

@@ -5,6 +5,7 @@ import (
 	"crypto/ed25519"
 	"encoding/base64"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"log/slog"
 	"maps"
@@ -232,5 +233,19 @@ func TestBroadTrustMappingIsRejected(t *testing.T) {
 			wanted[name] = strings.Split(values, ",")
 		}
 		wantError(t, startIssuers(t, Entry{Issuer: c[0], JWKS: file}).CheckTrust("ci", wanted), c[2])
+	}
+}
+
+func TestPersonWhoIsNotAdmittedIsIdentified(t *testing.T) {
+	people := &People{Allow: claims{"groups": {"staff"}}, FormerIssuers: []string{"https://old.test"}}
+	s := startIssuers(t, Entry{Name: "corp", JWKS: writeTemp(t, a.jwks()), People: people})
+	ann := object{"email": "ann@example.com", "email_verified": true}
+	var person *auth.NotAdmittedError
+	if _, err := s.Verify(t.Context(), b.token(ann)); errors.As(err, &person) {
+		t.Errorf("a forged token has identified %v", person.IDs)
+	}
+	_, err := s.Verify(t.Context(), a.token(ann))
+	if !errors.As(err, &person) || fmt.Sprint(person.Issuer, person.IDs) != "corp[https://old.test#7 https://id.test#7]" {
+		t.Errorf("got %v, %#v", err, person)
 	}
 }

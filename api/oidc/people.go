@@ -95,8 +95,11 @@ func (e Entry) person(c claims) (*auth.Person, error) {
 			"which does not prove that its owner still has the address %.100q: "+
 			"log in with a Google Workspace account", c.single(email))
 	case !policy.MatchesClaims(p.Allow, c):
-		return nil, fmt.Errorf("is valid, but people.allow of %s does not admit its owner: %.100q has %s",
-			e.Name, c.single(p.UsernameClaim), c.describe(p.Allow))
+		return nil, &auth.NotAdmittedError{
+			Issuer: e.Name, IDs: append(e.formerIDs(c), c.idAt(e.Issuer)),
+			Message: fmt.Sprintf("is valid, but people.allow of %s does not admit its owner: %.100q has %s",
+				e.Name, c.single(p.UsernameClaim), c.describe(p.Allow)),
+		}
 	case c.single(p.UsernameClaim) == "":
 		return nil, fmt.Errorf("has no single %s, which people.usernameclaim names: people.scopes may lack its scope", p.UsernameClaim)
 	}
@@ -110,6 +113,14 @@ func (e Entry) person(c claims) (*auth.Person, error) {
 		}
 	}
 	return person, nil
+}
+
+// formerIDs returns the person's IDs under the issuer's former URLs.
+func (e Entry) formerIDs(c claims) (ids []string) {
+	for _, issuer := range e.People.FormerIssuers {
+		ids = append(ids, c.idAt(issuer))
+	}
+	return ids
 }
 
 // hasOverage reports whether the issuer has replaced the groups with a reference to another source.
