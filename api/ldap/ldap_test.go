@@ -236,8 +236,8 @@ func TestLockedAndExpiredAccountsAreAbsent(t *testing.T) {
 	t.Parallel()
 	ended := []string{"pwdAccountLockedTime: 000001010000Z", "nsAccountLock: TRUE", "accountExpires: 132000000000000000"}
 	active := []string{"pwdAccountLockedTime: 20250101000000Z", "nsAccountLock: false", "accountExpires: 0", "accountExpires: 9223372036854775807"}
-	ended = append(ended, "pwdEndTime: 20200101000000Z", "pwdEndTime: 202001010000+0100", "krbPrincipalExpiration: 20200101000000.5Z", "shadowExpire: 1")
-	active = append(active, "pwdEndTime: 29990101000000Z", "shadowExpire: -1", "shadowExpire: 0", "shadowExpire: 99999")
+	ended = append(ended, "pwdEndTime: 20200101000000Z", "pwdEndTime: 202001010000+0100", "krbPrincipalExpiration: 20200101000000.5Z")
+	active = append(active, "pwdEndTime: 29990101000000Z", "krbPrincipalExpiration: 19700101000000Z", "shadowExpire: 1")
 	ldif, want := company(), map[string]error{}
 	for err, attributes := range map[error][]string{auth.ErrLocked: ended, nil: active} {
 		for _, attribute := range attributes {

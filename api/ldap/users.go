@@ -103,8 +103,7 @@ func (c *conn) userWithID(id string) (*goldap.Entry, error) {
 
 // onlyUser returns the only entry of users that matches filter.
 func (c *conn) onlyUser(users Entries, filter string) (*goldap.Entry, error) {
-	attributes := append(idAttributes(),
-		"pwdAccountLockedTime", "nsAccountLock", "accountExpires", "shadowExpire", "pwdEndTime", "krbPrincipalExpiration")
+	attributes := append(idAttributes(), "pwdAccountLockedTime", "nsAccountLock", "accountExpires", "pwdEndTime", "krbPrincipalExpiration")
 	found, err := c.searchLimited(users.request(filter, 2, attributes...))
 	switch {
 	case err != nil:
@@ -126,24 +125,21 @@ func (c *conn) onlyUser(users Entries, filter string) (*goldap.Entry, error) {
 }
 
 // hasEnded reports whether an admin has locked an account, or it has expired. A lockout after wrong passwords is ignored, because
-// anybody can cause one.
+// anybody can cause one. So is shadowExpire, which LDAP servers do not enforce.
 func hasEnded(entry *goldap.Entry) bool {
 	const permanentLock = "000001010000Z"                                // see slapo-ppolicy(5)
 	const ticksPerSecond, secondsBefore1970 = 10_000_000, 11_644_473_600 // Active Directory counts from 1601
-	const secondsPerDay = 24 * 60 * 60
 	value, now := entry.GetEqualFoldAttributeValue, time.Now().Unix()
 	ticks, _ := strconv.ParseInt(value("accountExpires"), 10, 64) // 0 means never
-	days, _ := strconv.ParseInt(value("shadowExpire"), 10, 64)    // 0 and -1 mean never
 	return value("pwdAccountLockedTime") == permanentLock || strings.EqualFold(value("nsAccountLock"), "true") ||
-		(ticks > 0 && ticks/ticksPerSecond-secondsBefore1970 < now) || (days > 0 && days <= now/secondsPerDay) ||
-		isPast(value("pwdEndTime")) || isPast(value("krbPrincipalExpiration"))
+		(ticks > 0 && ticks/ticksPerSecond-secondsBefore1970 < now) || isPast(value("pwdEndTime")) || isPast(value("krbPrincipalExpiration"))
 }
 
 // isPast reports whether a Generalized Time (RFC 4517, 3.3.13) has passed. Its minutes and seconds are optional.
 func isPast(value string) bool {
 	for _, layout := range []string{"20060102150405Z0700", "200601021504Z0700", "2006010215Z0700"} {
 		if at, err := time.Parse(layout, value); err == nil {
-			return at.Before(time.Now())
+			return at.Unix() > 0 && at.Before(time.Now()) // MIT Kerberos stores "never" as the start of 1970
 		}
 	}
 	return false

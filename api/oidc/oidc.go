@@ -170,13 +170,16 @@ func (s *Issuers) verify(ctx context.Context, token, accessToken string) (*auth.
 		return nil, err
 	}
 	idToken := &auth.IDToken{Issuer: e.Name, Expires: unverified.Expiry.Time(), Lifetime: e.Lifetime}
-	if idToken.Claims, err = flatten(payload); err == nil && e.People != nil {
-		if err := s.flows[e.Name].addUserinfo(ctx, e, idToken.Claims, accessToken); err != nil {
-			return nil, err
-		}
-		idToken.Person, err = e.person(idToken.Claims)
-		idToken.FormerIDs = e.formerIDs(idToken.Claims)
+	idToken.Claims, err = flatten(payload)
+	if err != nil || e.People == nil {
+		return idToken, err
 	}
+	hasUserinfo, err := s.flows[e.Name].addUserinfo(ctx, e, idToken.Claims, accessToken)
+	if err != nil {
+		return nil, err
+	}
+	idToken.Person, err = e.person(idToken.Claims, hasUserinfo)
+	idToken.FormerIDs = e.formerIDs(idToken.Claims)
 	return idToken, err
 }
 

@@ -241,6 +241,10 @@ func TestPersonWhoIsNotAdmittedIsIdentified(t *testing.T) {
 	s := startIssuers(t, Entry{Name: "corp", JWKS: writeTemp(t, a.jwks()), People: people})
 	ann := object{"email": "ann@example.com", "email_verified": true}
 	var person *auth.NotAdmittedError
+	if _, err := s.Verify(t.Context(), a.token(ann)); err == nil || errors.As(err, &person) {
+		t.Errorf("the userinfo may have the missing groups, but got %#v", err)
+	}
+	ann["groups"] = []string{"alumni"}
 	if _, err := s.Verify(t.Context(), b.token(ann)); errors.As(err, &person) {
 		t.Errorf("a forged token has identified %v", person.IDs)
 	}

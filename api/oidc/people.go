@@ -77,7 +77,7 @@ func (e Entry) checkPeople() error {
 }
 
 // person checks a verified token's claims against People and returns the person that they describe.
-func (e Entry) person(c claims) (*auth.Person, error) {
+func (e Entry) person(c claims, hasUserinfo bool) (*auth.Person, error) {
 	p := e.People
 	switch {
 	case (len(c["aud"]) > 1 || c["azp"] != nil) && c.single("azp") != e.Audience: // OpenID Connect Core, section 3.1.3.7
@@ -95,11 +95,7 @@ func (e Entry) person(c claims) (*auth.Person, error) {
 			"which does not prove that its owner still has the address %.100q: "+
 			"log in with a Google Workspace account", c.single(email))
 	case !policy.MatchesClaims(p.Allow, c):
-		return nil, &auth.NotAdmittedError{
-			Issuer: e.Name, IDs: append(e.formerIDs(c), c.idAt(e.Issuer)),
-			Message: fmt.Sprintf("is valid, but people.allow of %s does not admit its owner: %.100q has %s",
-				e.Name, c.single(p.UsernameClaim), c.describe(p.Allow)),
-		}
+		return nil, e.notAdmitted(c, hasUserinfo)
 	case c.single(p.UsernameClaim) == "":
 		return nil, fmt.Errorf("has no single %s, which people.usernameclaim names: people.scopes may lack its scope", p.UsernameClaim)
 	}
@@ -113,6 +109,19 @@ func (e Entry) person(c claims) (*auth.Person, error) {
 		}
 	}
 	return person, nil
+}
+
+// notAdmitted returns the error for claims that people.allow rejects. An auth.NotAdmittedError suspends the account, so it is not
+// returned if a claim may be missing only because the userinfo was not read.
+func (e Entry) notAdmitted(c claims, hasUserinfo bool) error {
+	message := fmt.Sprintf("is valid, but people.allow of %s does not admit its owner: %.100q has %s",
+		e.Name, c.single(e.People.UsernameClaim), c.describe(e.People.Allow))
+	for name := range e.People.Allow {
+		if c[name] == nil && !hasUserinfo {
+			return errors.New(message)
+		}
+	}
+	return &auth.NotAdmittedError{Issuer: e.Name, IDs: append(e.formerIDs(c), c.idAt(e.Issuer)), Message: message}
 }
 
 // formerIDs returns the person's IDs under the issuer's former URLs.

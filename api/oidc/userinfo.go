@@ -36,30 +36,30 @@ func (p People) expectedClaims() []string {
 	return slices.DeleteFunc(slices.Compact(names), func(name string) bool { return slices.Contains(loginClaims, name) })
 }
 
-// addUserinfo adds missing claims to those of a verified ID token (OIDC-7). It changes nothing without an access token or
-// a userinfo endpoint.
-func (f *codeFlow) addUserinfo(ctx context.Context, e *entry, c claims, accessToken string) error {
+// addUserinfo adds missing claims to those of a verified ID token (OIDC-7). It reports whether it has read the userinfo,
+// which needs an access token and a userinfo endpoint.
+func (f *codeFlow) addUserinfo(ctx context.Context, e *entry, c claims, accessToken string) (read bool, _ error) {
 	p := f.People
 	expected := p.expectedClaims()
 	isMissing := func(name string) bool { return c[name] == nil }
 	if accessToken == "" || c.single("sub") == "" || c.hasOverage(p.GroupsClaim) || !slices.ContainsFunc(expected, isMissing) {
-		return nil
+		return false, nil
 	}
 	endpoints := f.endpoints(ctx)
 	switch {
 	case endpoints.AuthURL == "" && f.JWKS == "": // with jwks, the issuer need not be reachable
-		return fmt.Errorf("lacks claims, and %w", f.unavailable())
+		return false, fmt.Errorf("lacks claims, and %w", f.unavailable())
 	case endpoints.userinfo == "":
-		return nil
+		return false, nil
 	case !httpguts.ValidHeaderFieldValue(accessToken) || !belongTogether(c, accessToken, f.Audience):
-		return errors.New("was not issued together with its access token: log in again")
+		return false, errors.New("was not issued together with its access token: log in again")
 	}
 	info, err := f.userinfo(ctx, e, endpoints.userinfo, accessToken)
 	if err != nil {
-		return fmt.Errorf("lacks claims, and %w", err)
+		return false, fmt.Errorf("lacks claims, and %w", err)
 	}
 	if info.single("sub") != c.single("sub") { // OpenID Connect Core, section 5.3.2
-		return errors.New("is of another person than the issuer's userinfo response: their sub differs")
+		return false, errors.New("is of another person than the issuer's userinfo response: their sub differs")
 	}
 	// email_verified applies only to the address that it was sent with.
 	if c[email] == nil {
@@ -72,7 +72,7 @@ func (f *codeFlow) addUserinfo(ctx context.Context, e *entry, c claims, accessTo
 			c[name] = info[name]
 		}
 	}
-	return nil
+	return true, nil
 }
 
 // belongTogether reports whether an access token can have been issued with an ID token. The sub alone does not show that:

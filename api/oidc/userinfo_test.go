@@ -57,6 +57,7 @@ func TestMissingClaimsAreReadFromUserinfo(t *testing.T) {
 		"no e-mail address":      {object{"email": nil}, "access", info(nil), ann, 1},
 		"complete token":         {object{"email_verified": true, "groups": "staff"}, "access", "500", "ann@example.com [staff]", 0},
 		"token's claims prevail": {object{"groups": "guests"}, "access", info(nil), "does not admit", 1},
+		"no groups in userinfo":  {nil, "access", info(object{"groups": nil}), "does not admit", 1},
 		"unverified in token":    {object{"email_verified": false}, "access", info(nil), "no verified", 1},
 		"other address verified": {nil, "access", info(object{"email": "bob@example.com"}), "no verified", 1},
 		"stray email_verified":   {object{"email": nil, "email_verified": true}, "access", info(object{"email_verified": false}), "no verified", 1},
@@ -88,6 +89,9 @@ func TestMissingClaimsAreReadFromUserinfo(t *testing.T) {
 		}
 		if n := requests.Swap(0); !strings.Contains(got, c.want) || n != c.requests || errors.Is(err, auth.ErrUnavailable) != (c.want == unavailable) {
 			t.Errorf("%s: got %q after %d requests, want %q after %d", name, got, n, c.want, c.requests)
+		}
+		if suspends := errors.As(err, new(*auth.NotAdmittedError)); suspends != (c.want == "does not admit") {
+			t.Errorf("%s: the account is suspended: %t", name, suspends)
 		}
 	}
 }

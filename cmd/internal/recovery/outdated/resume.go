@@ -16,7 +16,7 @@ import (
 const maxLifeElements = 7
 
 // PlanResume returns the command that makes this cluster's history the valid one, and describes what that loses. The command is nil
-// if there is no other history, and loss is empty if it only ends a pause. PlanResume fails if the cluster would be paused again.
+// if there is no other history. PlanResume fails if the cluster would be paused again.
 func (g *Guard) PlanResume(ctx context.Context) (_ *metav1.ResumeWebhooks, loss string, err error) {
 	if _, err := g.readHistory(ctx, meta.Read{}); err != nil {
 		return nil, "", err
@@ -33,21 +33,8 @@ func (g *Guard) PlanResume(ctx context.Context) (_ *metav1.ResumeWebhooks, loss 
 			"Only if that cluster is permanently gone, or was a drill, %s, and try again", conflict, conflict.TakeBack()))
 	case s.version < versionOfResume:
 		return nil, "", cannotResume("the upgrade is not finalized: upgrade all nodes, run `pontoon cluster finalize`, and try again")
-	case s.hasNothingToLose():
-		return s.nextIncarnation(), "", nil
 	}
 	return s.nextIncarnation(), s.findings.describeLoss(), nil
-}
-
-// hasNothingToLose reports whether the cluster is paused for a successor of which no location has a trace, as after a start with
-// the bucket of a copy. Other pauses protect changes that may exist only elsewhere.
-func (s *state) hasNothingToLose() bool {
-	isDoubtful := func(f finding) bool {
-		isOwn := f.Role == succession.Backups || (f.Owner == succession.Self && f.alone)
-		return !f.Read || f.err != nil || !isOwn
-	}
-	fs := s.findings
-	return s.cause == succession.Replaced && fs.Conflict == nil && len(fs.all) > 0 && !slices.ContainsFunc(fs.all, isDoubtful)
 }
 
 func cannotResume(reason string) error {
