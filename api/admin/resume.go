@@ -22,7 +22,6 @@ type Sides interface {
 // ResumePlanner is implemented by the Members of a node that can detect an outdated state.
 type ResumePlanner interface {
 	// PlanResume returns the command that discards the cluster's other histories and describes what that loses, or nil if it has none.
-	// loss is empty if the command only ends a pause.
 	PlanResume(context.Context) (_ *metav1.ResumeWebhooks, loss string, err error)
 }
 
@@ -51,12 +50,8 @@ func (r resumeService) GetPause(ctx context.Context, _ *adminv1.GetPauseRequest)
 		out.Waiting, err = describePausedJobs(v.View)
 		return err
 	})
-	var resume *metav1.ResumeWebhooks
 	if err == nil {
-		resume, out.Loss, err = r.planResume(ctx)
-	}
-	if resume != nil && out.GetLoss() == "" {
-		out.Loss = "nothing, because no store shows another owner or history. `pontoon cluster resume` is enough"
+		_, out.Loss, err = r.planResume(ctx)
 	}
 	if err != nil || !out.GetPaused() || r.sides == nil {
 		return out, err
@@ -125,8 +120,7 @@ func (r resumeService) ResumeCluster(ctx context.Context, req *adminv1.ResumeClu
 	if err != nil {
 		return nil, err
 	}
-	losesNothing := resume != nil && loss == ""
-	if cause != "" && !req.GetDiscardNewer() && !losesNothing {
+	if cause != "" && !req.GetDiscardNewer() {
 		return nil, meta.Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_CLUSTER,
 			"the cluster is outdated, and resuming it loses %s. `pontoon status` says how to avoid that. "+
 				"To accept the loss, run `pontoon cluster resume --discard-newer`", loss)

@@ -30,8 +30,6 @@ type finding struct {
 	witnessed string
 	// missingRevocation is the result of ownHistory.missingRevocation.
 	missingRevocation int64
-	// alone is true if no later cluster has a head in the store. It is set only after a takeover.
-	alone bool
 	// later lists the later incarnations of this cluster.
 	later []backup.Position
 }

@@ -53,17 +53,12 @@ func (f *finding) addOtherClusters(ctx context.Context, archive blobs.Archive, o
 		f.missingRevocation = max(f.missingRevocation, before.missingRevocation)
 		return
 	}
-	f.alone = true
 	for name, h := range r.heads {
 		if meta.InLineage(own.system, h.cluster) {
 			delete(r.heads, name) // Its own heads have been compared, and a predecessor was replaced on purpose.
-		} else {
-			f.alone = false
 		}
 	}
-	if f.Successor.Cause.IsTakeover() {
-		f.missingRevocation = max(f.missingRevocation, own.missingRevocation(r.heads))
-	}
+	f.missingRevocation = max(f.missingRevocation, own.missingRevocation(r.heads))
 }
 
 // missingRevocation returns the highest value of all findings.

@@ -40,21 +40,3 @@ func TestTwoHistoriesReportAMissingRevocation(t *testing.T) {
 		}
 	}
 }
-
-func TestOnlyAPauseWithoutAnyTraceOfASuccessorLosesNothing(t *testing.T) {
-	for name, change := range map[string]func(*state, *finding){
-		"":                      func(*state, *finding) {},
-		"a failover":            func(s *state, _ *finding) { s.cause = succession.FailedOver },
-		"an unread store":       func(_ *state, f *finding) { f.err = errNoQuorum },
-		"another owner":         func(_ *state, f *finding) { f.Owner = succession.Unrelated },
-		"a successor's head":    func(_ *state, f *finding) { f.alone = false },
-		"a history with a push": func(_ *state, f *finding) { f.Branches = []succession.Branch{{Theirs: succession.Moment{Index: 1}}} },
-	} {
-		s, f := &state{cause: succession.Replaced}, finding{Store: succession.Store{Read: true, Owner: succession.Self}, alone: true}
-		change(s, &f)
-		s.findings = newFindings(s.cluster, []finding{f})
-		if got := s.hasNothingToLose(); got != (name == "") {
-			t.Errorf("%q: got %v", name, got)
-		}
-	}
-}

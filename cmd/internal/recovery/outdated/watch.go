@@ -134,11 +134,7 @@ func (g *Guard) problem(ctx context.Context) error {
 		err := fmt.Errorf("the cluster is outdated and paused, because %s. It rejects pushes, and deletes, sends and backs up nothing. "+
 			"From %s it serves no clients (after standby.maxage, or at once if it lacks a revocation)",
 			s.cause, s.since.Add(g.cfg.MaxAge).UTC().Format(time.RFC3339))
-		advice := s.cause.Advice(s.cluster.ID)
-		if s.hasNothingToLose() {
-			advice = "no store shows another owner or history now. If a wrong store was configured, run `pontoon cluster resume`"
-		}
-		return health.Advise(health.Identify(err, jobs.Outdated, jobs.Cluster), advice)
+		return health.Advise(health.Identify(err, jobs.Outdated, jobs.Cluster), s.cause.Advice(s.cluster.ID))
 	case s.findings.Problem != "":
 		id, problem := jobs.Recovered, s.findings.Problem
 		if s.findings.Conflict != nil {
