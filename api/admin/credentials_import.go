@@ -256,9 +256,9 @@ func (j *credentialImport) plan(ctx context.Context, v callerView, all []*metav1
 		}
 		if given := change.GetAccount(); given != nil && inEffect && change.GetCredential().GetExpires() > time.Now().UnixNano() {
 			expiries = append(expiries, change.GetCredential().GetExpires())
-			if hasOutdatedGroups(account, given, j.groupsIssued[p.Subject]) {
-				note := &metav1.NoteAccount{Subject: p.Subject, Account: given, Seen: account.GetChanged().GetIndex()}
-				j.newGroups, account = append(j.newGroups, note), given
+			if updated := withNewerGroups(account, given, j.groupsIssued[p.Subject]); updated != nil {
+				note := &metav1.NoteAccount{Subject: p.Subject, Account: updated, Seen: account.GetChanged().GetIndex()}
+				j.newGroups, account = append(j.newGroups, note), updated
 				if !p.Writes() {
 					reported.Outcome = meta.CredentialUpdated
 				}
@@ -295,13 +295,24 @@ func (j *credentialImport) plan(ctx context.Context, v callerView, all []*metav1
 	return effective, nil
 }
 
-// hasOutdatedGroups reports whether an account needs the source's groups, which the provider reported at the time issued. The groups
-// of a later login take precedence.
-func hasOutdatedGroups(stored, given *metav1.Account, issued time.Time) bool {
+// withNewerGroups returns the account with the source's groups, which the provider reported at the time issued, or nil if the stored
+// account must not change. It only removes groups from those of a login, because a later login with equal groups leaves no record.
+func withNewerGroups(stored, given *metav1.Account, issued time.Time) *metav1.Account {
 	changed := stored.GetChanged()
-	laterLogin := strings.HasPrefix(changed.GetActor(), policy.KindUser) && issued.Before(time.Unix(0, changed.GetWallTime()))
+	byLogin := strings.HasPrefix(changed.GetActor(), policy.KindUser)
+	laterLogin := byLogin && issued.Before(time.Unix(0, changed.GetWallTime()))
 	sameUser := stored.GetSource() == given.GetSource() && stored.GetId() == given.GetId()
-	return sameUser && !laterLogin && !slices.Equal(stored.GetGroups(), given.GetGroups())
+	if !sameUser || laterLogin || stored.GetAbsent() {
+		return nil
+	}
+	updated := proto.CloneOf(given)
+	if byLogin {
+		updated.Groups = slices.DeleteFunc(updated.GetGroups(), func(g string) bool { return !slices.Contains(stored.GetGroups(), g) })
+	}
+	if slices.Equal(stored.GetGroups(), updated.GetGroups()) {
+		return nil
+	}
+	return updated
 }
 
 func (j credentialImport) commit(ctx context.Context, changes []*metav1.CredentialChange) error {

@@ -359,10 +359,10 @@ func TestTheCLISecretOfAnIdleUserExpiresUnlessItIsInUse(t *testing.T) {
 	f.wantLogin("oli", "Secret1", "accepted")
 }
 
-func TestACLISecretGetsTheNewerGroupsOfHarborAndALogin(t *testing.T) {
-	for issued, c := range map[string]struct{ kept, dropped, warning string }{
+func TestAnImportOnlyRemovesGroupsOfAnEarlierLogin(t *testing.T) {
+	for issued, c := range map[string]struct{ first, second, warning string }{
 		"1990-01-01T00:00:00Z": {"'corp-ops'", "!'corp-dev'", "same in Harbor: user:oli@corp"},
-		"2200-01-01T00:00:00Z": {"'corp-dev'", "!'corp-ops'", "!same in Harbor"},
+		"2200-01-01T00:00:00Z": {"!'corp-dev'", "!'corp-ops'", "!same in Harbor"},
 	} {
 		f := newHarborFixture(t)
 		f.want("root", "ApplyObjects", "{'objects':[{'name':'ops','accessRule':{'who':['group:corp-ops'],'role':'admin','repositories':['**']}},"+
@@ -373,6 +373,22 @@ func TestACLISecretGetsTheNewerGroupsOfHarborAndALogin(t *testing.T) {
 			t.Fatal(err)
 		}
 		f.imports(harborCLISecret("Secret1")+",'groupsIssued':'"+issued+"'", "'outcome':'imported'", "!'updated'", c.warning)
-		f.want("root", "ListUsers", "{'name':'oli@corp'}", c.kept, c.dropped)
+		f.want("root", "ListUsers", "{'name':'oli@corp'}", c.first, c.second)
 	}
+}
+
+func TestAnImportDoesNotEndASuspension(t *testing.T) {
+	f := newHarborFixture(t)
+	f.imports(harborCLISecret("Secret1"))
+	var suspended *metav1.Account
+	err := f.ledger.View(t.Context(), meta.Read{}, func(v *meta.View) error {
+		suspended = v.Access().Account("user:oli@corp")
+		return nil
+	})
+	command := fmt.Sprintf("note_account {subject: 'user:oli@corp' seen: %d account {source: 'corp' id: 'https://id.test#42' absent: true}}",
+		suspended.GetChanged().GetIndex())
+	if err := cmp.Or(err, f.commit(command)); err != nil {
+		t.Fatal(err)
+	}
+	f.imports(harborCLISecret("Secret1"), "!the groups have changed")
 }

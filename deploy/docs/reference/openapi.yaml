@@ -6223,7 +6223,7 @@ components:
         groupsIssued:
           type: string
           format: date-time
-          description: 'For a CLI secret: when that token was issued. Its groups replace those of an earlier login through the issuer.'
+          description: 'For a CLI secret: when that token was issued. An earlier login through the issuer loses the groups that it lacks.'
         hash:
           type: string
           description: 'For a password or robot: the hash in hex, and its salt.'

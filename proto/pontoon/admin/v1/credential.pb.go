@@ -54,7 +54,7 @@ type HarborCredential struct {
 	Subiss string `protobuf:"bytes,14,opt,name=subiss,proto3" json:"subiss,omitempty"`
 	// For a CLI secret: the groups in the user's last ID token.
 	Groups []string `protobuf:"bytes,15,rep,name=groups,proto3" json:"groups,omitempty"`
-	// For a CLI secret: when that token was issued. Its groups replace those of an earlier login through the issuer.
+	// For a CLI secret: when that token was issued. An earlier login through the issuer loses the groups that it lacks.
 	GroupsIssued *timestamppb.Timestamp `protobuf:"bytes,16,opt,name=groups_issued,json=groupsIssued,proto3" json:"groups_issued,omitempty"`
 	// For a CLI secret without `secret`: the user has not been active in Harbor since this time, and may have left. An imported secret
 	// expires, unless it was used in this registry since then.
