@@ -39,6 +39,7 @@
 //   - REGION-3: a read succeeds while any store with an intact recorded copy responds, unless it has returned wrong bytes.
 //   - REGION-4: the removal of a store advances only while all stores that accept layers are usable and have the backups,
 //     after they have been listed, and while no imported layer is served from it. A store that has failed its verification is read.
+//     The store itself must be usable too, unless it has no recorded copies, as after it was declared lost.
 //   - REGION-5: the first store is the one in use, not a copy of it. A store that two entries name is not added.
 //   - REGION-6: from command version 12, a store that was declared lost is used again only if an operator adds it.
 //     Once it is replaced, no node uses it.

@@ -236,11 +236,13 @@ func rankNodes(nodes []string, name string) []string {
 	return nodes
 }
 
-// Check returns an error for each of the cluster's stores that this node cannot use. It sends no request.
+// Check returns an error for each of the cluster's stores that this node cannot read, or that rejects its writes. It sends no request.
 func (r *Regions) Check(ctx context.Context) (err error) {
 	for _, s := range r.Stores(ctx) {
 		if !s.mayRespond() {
 			err = errors.Join(err, storeError(s.Region, s.Err))
+		} else if s.WriteErr != nil {
+			err = errors.Join(err, storeError(s.Region, s.WriteErr))
 		}
 	}
 	return err

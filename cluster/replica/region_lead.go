@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -166,7 +167,7 @@ func (r *Regions) Lead(ctx context.Context) error {
 	wg.Go(func() { runStep(ctx, "start the refill of lost stores", r.claimLostStores) })
 	r.kept.compared.Store(nil)
 	wg.Go(func() { runStep(ctx, "copy the deleted layers that backups need", r.copyKeptLayers) })
-	check := &removalCheck{Regions: r}
+	check := &removalCheck{Regions: r, withoutCopies: map[uint64]bool{}}
 	wg.Go(func() {
 		runStep(ctx, "remove stores", func(ctx context.Context) error { return r.scan(ctx, check.mayAdvance) })
 	})
@@ -233,6 +234,8 @@ type removalCheck struct {
 	removal uint64
 	// damaged has an entry for each region whose layers that listing has read.
 	damaged map[string]bool
+	// withoutCopies has an entry for the log index of each removal whose store has no recorded copies. A draining store gets none.
+	withoutCopies map[uint64]bool
 }
 
 // mayAdvance reports whether a store is draining and its scan may continue. The scan relies on the recorded copies, so these are
@@ -241,9 +244,10 @@ func (c *removalCheck) mayAdvance(ctx context.Context, row *metav1.RegionStore) 
 	if !isDraining(row) {
 		return false, nil
 	}
-	if c.removalMustWait(ctx) {
+	stores := c.Stores(ctx)
+	if err := c.checkSource(ctx, stores, row); err != nil || c.removalMustWait(ctx, stores) {
 		c.listed = time.Time{}
-		return false, nil
+		return false, err
 	}
 	if err := c.checkNoImports(ctx, row.GetRegion()); err != nil {
 		return false, err
@@ -271,6 +275,46 @@ func (c *removalCheck) mayAdvance(ctx context.Context, row *metav1.RegionStore) 
 	return false, nil // The listing may have taken long, so the next call checks the other conditions again.
 }
 
+// checkSource returns an error while a draining store is unusable, because the comparisons of the backups, their layers and the audit
+// archive then omit it. A store that was declared lost is exempt. The state shows that only by the absence of recorded copies.
+func (c *removalCheck) checkSource(ctx context.Context, stores []RegionStore, row *metav1.RegionStore) error {
+	removal := row.GetChanged().GetIndex()
+	isUnusable := func(s RegionStore) bool { return s.Region == row.GetRegion() && !s.mayRespond() }
+	if !slices.ContainsFunc(stores, isUnusable) || c.withoutCopies[removal] {
+		return nil
+	}
+	recorded, err := c.hasRecordedCopies(ctx, row.GetRegion())
+	if err != nil {
+		return err
+	}
+	if recorded {
+		return storeError(row.GetRegion(), fmt.Errorf("its removal waits until it can be read: "+
+			"repair it; if it is destroyed, run `pontoon region declare-lost %s`", row.GetRegion()))
+	}
+	c.withoutCopies[removal] = true
+	return nil
+}
+
+// hasRecordedCopies reports whether a region's store has a recorded copy of any layer. The first store has them by default.
+func (r *Regions) hasRecordedCopies(ctx context.Context, region string) (found bool, err error) {
+	var cursor *metav1.ScrubCursor
+	for more := true; more && !found && err == nil; {
+		health.Progress(ctx)
+		err = r.localView(ctx, func(v *meta.View) (err error) {
+			var page []meta.ScrubLayer
+			page, more, err = v.ScrubLayers(cursor, meta.ScrubSlices, pageSize)
+			if more {
+				cursor = page[len(page)-1].Cursor()
+			}
+			stores := v.RegionStores()
+			isFirst := stores.Named(region).GetId() == stores.GetFirst()
+			found = isFirst || slices.ContainsFunc(page, func(l meta.ScrubLayer) bool { return stores.Has(l.Blob, region) })
+			return cmp.Or(err, context.Cause(ctx))
+		})
+	}
+	return found, err
+}
+
 func (r *Regions) checkNoImports(ctx context.Context, region string) error {
 	if r.cfg.Imported == nil {
 		return nil
@@ -284,8 +328,7 @@ func (r *Regions) checkNoImports(ctx context.Context, region string) error {
 
 // removalMustWait reports whether a draining store may be needed although its layers have other recorded copies (REGION-4). A store
 // that is unusable may be destroyed. Check and the job that copies the backups report the causes.
-func (r *Regions) removalMustWait(ctx context.Context) bool {
+func (r *Regions) removalMustWait(ctx context.Context, stores []RegionStore) bool {
 	isUncertain := func(s RegionStore) bool { return errors.Is(s.Err, errNotProbed) || (s.accepts() && !s.Writable()) }
-	stores := r.Stores(ctx)
 	return slices.ContainsFunc(stores, isUncertain) || !r.kept.covers(stores) || r.cfg.BackupsPending(ctx)
 }

@@ -187,6 +187,7 @@ func TestTwoRegionsCannotShareAStore(t *testing.T) {
 func TestARemovalWaitsForTheOtherStoresAndTheBackups(t *testing.T) {
 	for name, obstacle := range map[string]func(*testRegions) *atomic.Bool{
 		"store":   func(c *testRegions) *atomic.Bool { return &c.regions["ap"].silent },
+		"source":  func(c *testRegions) *atomic.Bool { return &c.regions["us"].silent },
 		"backups": func(c *testRegions) *atomic.Bool { return &c.backupsPending },
 		"imports": func(c *testRegions) *atomic.Bool { return &c.hasImports },
 	} {
@@ -205,6 +206,28 @@ func TestARemovalWaitsForTheOtherStoresAndTheBackups(t *testing.T) {
 				time.Sleep(retryDelay.Max + untilCopied)
 				if c.stores().Named("us") != nil {
 					t.Errorf("the store is not removed: %v", c.stores())
+				}
+			})
+		})
+	}
+}
+
+// REGION-4
+func TestARemovalDoesNotWaitForAStoreThatWasDeclaredLost(t *testing.T) {
+	for _, steps := range [][]string{{"LOSE", "REMOVE"}, {"REMOVE", "LOSE"}} {
+		t.Run(steps[0], func(t *testing.T) {
+			withRegions(t, testTransit, "eu1", func(t *testing.T, c *testRegions) {
+				c.pushMany(pageSize + 20)
+				c.addAll()
+				time.Sleep(time.Minute)
+				c.regions["us"].silent.Store(true)
+				for _, step := range steps {
+					time.Sleep(untilCopied)
+					c.must(`change_region_store {region: "us" step: REGION_STORE_STEP_%s}`, step)
+				}
+				time.Sleep(2*retryDelay.Max + untilCopied)
+				if c.stores().Named("us") != nil {
+					t.Errorf("%v: the store is not removed: %v", steps, c.stores())
 				}
 			})
 		})
@@ -296,6 +319,9 @@ func TestAStoreThatCannotBeWrittenIsTheLastTarget(t *testing.T) {
 			time.Sleep(2 * untilCopied)
 			if last := c.nodes["eu1"].Targets(t.Context())[2]; last.Region != "eu" || last.WriteErr == nil || last.Err != nil {
 				t.Errorf("%s: the last target is %s, with %v and %v", name, last.Region, last.WriteErr, last.Err)
+			}
+			if err := c.nodes["eu1"].Check(t.Context()); !strings.Contains(fmt.Sprint(err), "region eu: it does not accept writes") {
+				t.Errorf("%s: the check reports %v", name, err)
 			}
 			fault.Store(false)
 			time.Sleep(untilCopied)
