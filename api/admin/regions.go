@@ -34,6 +34,9 @@ type Inventory interface {
 	ImportedInRegion(ctx context.Context, region string) ([]string, error)
 	// BackupsInRegion reports whether the only location of the backups may be in the region's bucket or directory.
 	BackupsInRegion(ctx context.Context, region string) bool
+	// ArchivedOnlyInRegion counts the files of the backups and the audit archive that have not been copied from the region's store.
+	// After an error, the count covers the files that were listed.
+	ArchivedOnlyInRegion(ctx context.Context, region string) (int, error)
 	// CanReadRegion reports whether this node can read the region's store. A full store has a problem, but can be read.
 	CanReadRegion(ctx context.Context, region string) bool
 	// CheckMigrated lists the cluster's own stores, and returns an error unless they have the layers that were migrated from a store.
@@ -246,12 +249,26 @@ func (s regionService) DeclareRegionLost(
 	if state.readable {
 		impact.Warnings = append(impact.Warnings, "the store of region "+region+" passed its last check, so it may be intact")
 	}
+	var uncopied string
+	if state.readable && s.inventory != nil {
+		files, err := s.inventory.ArchivedOnlyInRegion(ctx, region)
+		if err != nil { // The store may have been destroyed since its last check.
+			impact.Warnings = append(impact.Warnings, "the backups and the audit archive were not compared completely: "+err.Error())
+		}
+		if files > 0 {
+			uncopied = fmt.Sprintf("the store of region %s has the only usable copy of %s of the backups and the audit archive: "+
+				"wait until the leader has made the copies", region, units.Count(int64(files), "file"))
+			impact.Warnings = append(impact.Warnings, uncopied)
+		}
+	}
 	switch {
 	case req.GetDryRun():
 	case impact.GetLayers() > 0 && !req.GetAcceptLoss():
 		err = field.See(regionConflict("the store of region %s has the only usable copy of %s: "+
 			"`pontoon region declare-lost %[1]s --dry-run` lists the images",
 			region, units.Count(impact.GetLayers(), "layer")), "accept_loss")
+	case uncopied != "" && !req.GetAcceptLoss():
+		err = field.See(regionConflict("%s", uncopied), "accept_loss")
 	default:
 		_, err = propose(ctx, s.ledger, changeRegion(step, region, state.rows.Named(region).GetId()))
 	}

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"path"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -155,25 +156,13 @@ func (s *skippedFiles) add(name string, cause error) {
 // copyNeeded copies the kept snapshots, their log and the audit log. It skips expired backups, which a region still has after an
 // outage. A snapshot may be spread over several regions, so the originals cannot be verified as a whole.
 func (c Copier) copyNeeded(ctx context.Context, s *backupState) error {
-	var oldest uint64
-	for _, b := range s.rows {
-		p, ok := parseName(b.GetName() + manifestName)
-		kept := ok && p.Incarnation == s.incarnation && b.GetState() == metav1.BackupState_BACKUP_STATE_COMPLETE
-		if kept && (oldest == 0 || p.Index < oldest) {
-			oldest = p.Index
-		}
-	}
+	isNeeded := s.neededFiles()
 	var manifests []string
 	err := c.CopyMissing(ctx, Prefix+c.ClusterID+"/", func(name string) bool {
-		p, ok := parseName(name)
-		switch {
-		case !ok:
+		if !isNeeded(name) {
 			return false
-		case p.First > 0:
-			return p.Incarnation != s.incarnation || p.Last > oldest
-		case s.isUnneeded(Stored{Place: p}) || !s.isRestorable(Stored{Place: p}):
-			return false
-		case p.File == manifestName: // It marks the snapshot as complete, so it is copied last.
+		}
+		if p, _ := parseName(name); p.File == manifestName { // It marks the snapshot as complete, so it is copied last.
 			manifests = append(manifests, name)
 			return false
 		}
@@ -184,4 +173,65 @@ func (c Copier) copyNeeded(ctx context.Context, s *backupState) error {
 		err = c.CopyMissing(ctx, manifests[i], all, nil)
 	}
 	return errors.Join(err, c.CopyMissing(ctx, objectname.AuditPrefix, all, nil))
+}
+
+// neededFiles returns a test for the files of the kept snapshots and their log.
+func (s *backupState) neededFiles() func(name string) bool {
+	var oldest uint64
+	for _, b := range s.rows {
+		p, ok := parseName(b.GetName() + manifestName)
+		kept := ok && p.Incarnation == s.incarnation && b.GetState() == metav1.BackupState_BACKUP_STATE_COMPLETE
+		if kept && (oldest == 0 || p.Index < oldest) {
+			oldest = p.Index
+		}
+	}
+	return func(name string) bool {
+		p, ok := parseName(name)
+		switch {
+		case !ok:
+			return false
+		case p.First > 0:
+			return p.Incarnation != s.incarnation || p.Last > oldest
+		}
+		return !s.isUnneeded(Stored{Place: p}) && s.isRestorable(Stored{Place: p})
+	}
+}
+
+// OnlyIn counts the files that Run copies, and that no available region has except the named one. It lists the regions, so it also
+// works on a follower. It returns 0 for an unavailable region. After an error, the count covers the files that were listed.
+func (a *Regional) OnlyIn(ctx context.Context, k *Keeper, region string) (int, error) {
+	regions := a.Available(ctx)
+	i := slices.IndexFunc(regions, func(r Region) bool { return r.Name == region })
+	if i < 0 {
+		return 0, nil
+	}
+	s, err := k.readState(ctx, meta.Read{})
+	if err != nil {
+		return 0, err
+	}
+	list := func(r Region, visit func(name string)) error {
+		return a.call(ctx, r, func(ctx context.Context) error {
+			for _, prefix := range []string{Prefix + s.clusterID + "/", objectname.AuditPrefix} {
+				for o, err := range r.Archive.List(ctx, prefix, "") {
+					if err != nil {
+						return err
+					}
+					visit(o.Key)
+				}
+			}
+			return nil
+		})
+	}
+	isNeeded, only := s.neededFiles(), map[string]bool{}
+	err = list(regions[i], func(name string) {
+		if strings.HasPrefix(name, objectname.AuditPrefix) || isNeeded(name) {
+			only[name] = true
+		}
+	})
+	for _, r := range regions {
+		if r.Name != region && len(only) > 0 {
+			err = errors.Join(err, list(r, func(name string) { delete(only, name) }))
+		}
+	}
+	return len(only), err
 }

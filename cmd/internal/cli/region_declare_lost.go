@@ -32,6 +32,7 @@ func newRegionDeclareLost(a *app) *cobra.Command {
 		},
 	}
 	flags.addTo(cmd)
-	cmd.Flags().BoolVar(&acceptLoss, "accept-loss", false, "continue even if the store has the only usable copy of a layer")
+	cmd.Flags().BoolVar(&acceptLoss, "accept-loss", false,
+		"continue even if the store has the only usable copy of a layer, backup or audit record")
 	return cmd
 }

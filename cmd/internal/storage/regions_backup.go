@@ -38,3 +38,12 @@ func (m *Member) IsCopyingBackups(ctx context.Context) bool {
 	archive, regional := m.Backups.Archive.(*backup.Regional)
 	return regional && archive.Pending(ctx) && !archive.Damaged()
 }
+
+// ArchivedOnlyInRegion implements admin.Inventory.
+func (in *Inventory) ArchivedOnlyInRegion(ctx context.Context, region string) (int, error) {
+	archive, regional := in.member.Backups.Archive.(*backup.Regional)
+	if !regional {
+		return 0, nil
+	}
+	return archive.OnlyIn(ctx, in.member.Backups.Job, region)
+}
