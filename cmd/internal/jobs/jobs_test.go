@@ -122,20 +122,21 @@ func TestAFollowerListsTheLeadersJobsOrSaysWhyNot(t *testing.T) {
 	}
 }
 
-func TestAFollowerReportsTheFollowersThatItCannotReach(t *testing.T) {
+func TestAFollowerReportsTheVotersThatItCannotReach(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		older, closed := serve(t, nil), serve(t, nil)
 		_ = closed.Close()
 		dialer := func(conns map[string]*grpc.ClientConn) func(string) (grpc.ClientConnInterface, error) {
 			return func(id string) (grpc.ClientConnInterface, error) { return conns[id], nil }
 		}
-		b := serveNode(t, Node{ID: "b", Registry: &health.Registry{}, Dial: dialer(map[string]*grpc.ClientConn{"c": closed, "d": older})})
+		fromB := map[string]*grpc.ClientConn{"a": closed, "c": closed, "d": older}
+		b := serveNode(t, Node{ID: "b", Registry: &health.Registry{}, Dial: dialer(fromB)})
 		a := Node{ID: "a", Dial: dialer(map[string]*grpc.ClientConn{"b": b, "c": older, "d": older})}
 		var members []*adminv1.Member
 		for _, id := range []string{"a", "b", "c", "d", "down"} {
 			members = append(members, &adminv1.Member{Id: id, Voter: true, Leader: id == "a", Reachable: id != "down"})
 		}
-		if got := fmt.Sprint(a.BrokenLinks(t.Context(), members)); got != "[[] [c] [] [] []]" {
+		if got := fmt.Sprint(a.BrokenLinks(t.Context(), members)); got != "[[] [a c] [] [] []]" {
 			t.Errorf("got %s", got)
 		}
 	})

@@ -17,26 +17,26 @@ import (
 // pingTimeout allows for a new connection to another region.
 const pingTimeout = 1500 * time.Millisecond
 
-// BrokenLinks asks the reachable voting followers to call each other, which they otherwise do only when the leader fails. For each
-// member, it returns the IDs of the followers that the member cannot reach.
+// BrokenLinks asks the reachable voting followers to call the leader and each other, because Raft's heartbeats test only the leader's
+// outbound connections. For each member, it returns the IDs of the voters that the member cannot reach.
 func (n Node) BrokenLinks(ctx context.Context, members []*adminv1.Member) [][]string {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout+pingTimeout)
 	defer cancel()
-	var followers []string
+	var voters []string
 	for _, m := range members {
-		if m.GetVoter() && m.GetReachable() && !m.GetLeader() {
-			followers = append(followers, m.GetId())
+		if m.GetVoter() && m.GetReachable() {
+			voters = append(voters, m.GetId())
 		}
 	}
 	broken := make([][]string, len(members))
 	var calls sync.WaitGroup
 	for i, m := range members {
-		if m.GetId() == n.ID || !slices.Contains(followers, m.GetId()) {
+		if m.GetId() == n.ID || m.GetLeader() || !slices.Contains(voters, m.GetId()) {
 			continue
 		}
 		calls.Go(func() {
 			if conn, err := n.Dial(m.GetId()); err == nil { // Collect reports a member that does not respond.
-				res, _ := checkupv1.NewJobHealthServiceClient(conn).ListJobs(ctx, &checkupv1.ListJobsRequest{Ping: followers})
+				res, _ := checkupv1.NewJobHealthServiceClient(conn).ListJobs(ctx, &checkupv1.ListJobsRequest{Ping: voters})
 				broken[i] = res.GetUnreachable()
 			}
 		})
