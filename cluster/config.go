@@ -104,6 +104,8 @@ type Config struct {
 	Settings *metav1.Settings
 	// Mark is the object store's ownership marker, or nil.
 	Mark Mark
+	// ReadSource returns the current RestoreSource of a cluster. If it is nil, a provisional restore is used without a comparison.
+	ReadSource func(ctx context.Context, clusterID string) (*RestoreSource, error)
 	// PrivateStore is true if blobs are stored in a directory that other nodes do not share. Such a node neither joins a
 	// cluster nor accepts joins.
 	PrivateStore bool

@@ -116,7 +116,7 @@ func (c *peerCheck) recordStart() error {
 	}
 	ident, err := c.dir.updateIdentity(func(i *identity) bool {
 		changed := i.Provisional || i.YieldedTo != ""
-		i.Provisional, i.YieldedTo = false, ""
+		i.Provisional, i.Source, i.YieldedTo = false, nil, ""
 		return changed
 	})
 	if err != nil {
@@ -218,7 +218,7 @@ func (c *peerCheck) electRestore(ctx context.Context, joined []peerReport) error
 		hosts := c.cfg.countHosts(ctx)
 		switch c.self().chooseRestore(joined, hosts) {
 		case useRestore:
-			return ctx.Err()
+			return c.checkRestoreSource(ctx)
 		case joinInstead:
 			return errJoinInstead
 		case askAgain:

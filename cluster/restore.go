@@ -42,6 +42,8 @@ type Restoration struct {
 	// Provisional makes the node use the restored state only if its first start finds no other cluster at the join addresses.
 	// Otherwise the node joins that cluster. Set it before Finish.
 	Provisional bool
+	// Source, if not nil, makes the node discard a provisional restore if the backups have advanced before its first use.
+	Source *RestoreSource
 
 	dir   *directory
 	path  string
@@ -237,7 +239,7 @@ func (r *Restoration) Finish() (*metav1.System, error) {
 	}
 	_, err = r.dir.updateIdentity(func(i *identity) bool {
 		i.ClusterID, i.Incarnation, i.Restoring = system.GetClusterId(), system.GetIncarnation(), false
-		i.Provisional = r.Provisional
+		i.Provisional, i.Source = r.Provisional, r.Source
 		return true
 	})
 	r.finished = err == nil

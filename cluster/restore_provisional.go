@@ -17,6 +17,39 @@ import (
 // errJoinInstead ends the first start on a provisional restore, if the join addresses have another cluster.
 var errJoinInstead = errors.New("the nodes in cluster.join belong to another cluster")
 
+// RestoreSource records how far the backups reached before a restore read them.
+type RestoreSource struct {
+	// ClusterID is the cluster whose backup was restored.
+	ClusterID string `json:"cluster_id"`
+	// Positions holds named numbers that increase when the stores record a newer state. A missing name counts as 0.
+	Positions map[string]uint64 `json:"positions"`
+}
+
+// checkRestoreSource discards a provisional restore if the stores have recorded a newer state since, because unreachable members may
+// have continued while this node waited. It leaves an unfinished restore, so that the node cannot start empty.
+func (c *peerCheck) checkRestoreSource(ctx context.Context) error {
+	before := c.dir.currentIdentity().Source
+	if before == nil || c.cfg.ReadSource == nil {
+		return ctx.Err()
+	}
+	now, err := c.cfg.ReadSource(ctx, before.ClusterID)
+	if err != nil {
+		return fmt.Errorf("compare the restored state with the backups: %w", err)
+	}
+	for name, position := range now.Positions {
+		if position <= before.Positions[name] {
+			continue
+		}
+		_, err := c.dir.updateIdentity(func(i *identity) bool {
+			*i = identity{Format: i.Format, NodeID: i.NodeID, Restoring: true}
+			return true
+		})
+		return errors.Join(fmt.Errorf("the restored state was discarded, because the stores now record a newer state (%s): "+
+			"run the start script again. To copy a cluster that still runs, use `pontoon backup restore latest`", name), err)
+	}
+	return ctx.Err()
+}
+
 // Discover returns the ID of a cluster that has a running node at cfg.Join, or "". It needs no data directory and no listener,
 // and does not affect the nodes.
 func Discover(ctx context.Context, cfg Config) (string, error) {

@@ -58,6 +58,8 @@ type identity struct {
 	Restoring bool `json:"restoring,omitempty"`
 	// Provisional is Restoration.Provisional. It is cleared before Raft first starts.
 	Provisional bool `json:"provisional,omitempty"`
+	// Source is Restoration.Source. It is cleared together with Provisional.
+	Source *RestoreSource `json:"source,omitempty"`
 	// YieldedTo is the other cluster that the node found at its join addresses (see peerCheck.checkCluster).
 	YieldedTo string `json:"yielded_to,omitempty"`
 	// Departed is set once the node is no longer a member. No node starts on the directory again.

@@ -133,6 +133,9 @@ func (a *app) restoreSnapshot(ctx context.Context, opts snapshotRestoreOptions) 
 	}
 	defer func() { err = errors.Join(err, into.Close()) }()
 	into.Provisional = opts.ifEmpty
+	if into.Source, err = readRestoreSource(ctx, c.Config, opts, from.Manifest().ClusterID); err != nil {
+		return err
+	}
 	if len(c.Regions) > 0 {
 		into.Region, into.Location = c.Cluster.Region, store.Location()
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/pontoon-registry/pontoon/cluster"
 	"github.com/pontoon-registry/pontoon/cluster/backup"
 	"github.com/pontoon-registry/pontoon/cmd/config"
+	"github.com/pontoon-registry/pontoon/cmd/internal/storage"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
@@ -48,6 +49,15 @@ func discoverCluster(ctx context.Context, c *config.Config) (string, error) {
 		return "", err
 	}
 	return cluster.Discover(ctx, c.ForCluster(secrets, nil, slog.New(slog.DiscardHandler)))
+}
+
+// readRestoreSource returns what the node compares with the stores after it has waited for the other hosts. It returns nil if the node
+// does not wait, or if the operator has chosen another source. Call it before loading the backup, because the cluster may still run.
+func readRestoreSource(ctx context.Context, c *config.Config, opts snapshotRestoreOptions, id string) (*cluster.RestoreSource, error) {
+	if !opts.ifEmpty || c.Cluster.Alone() || opts.src != latestSource || opts.fromReplica {
+		return nil, nil
+	}
+	return storage.ReadRestoreSource(ctx, c, id)
 }
 
 // checkNotADrill stops a start script from choosing a restored cluster that was never resumed, if its source has later changes.

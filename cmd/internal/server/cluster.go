@@ -7,6 +7,7 @@ import (
 
 	"github.com/pontoon-registry/pontoon/cluster"
 	"github.com/pontoon-registry/pontoon/cluster/transport"
+	"github.com/pontoon-registry/pontoon/cmd/internal/storage"
 )
 
 // openNode opens the Raft node with its log and replicated state.
@@ -21,6 +22,11 @@ func (r *registry) openNode(ctx context.Context) (err error) {
 	c.Tracer = r.process.tracing.Tracer()
 	c.Abort = func(err error) { r.process.Exit(cluster.AbortCode(err)) } // Exit flushes the log first
 	c.Mark = r.stores.BootstrapMark()
+	if !r.cfg.Cluster.Alone() { // A single node does not wait before it uses a restore.
+		c.ReadSource = func(ctx context.Context, clusterID string) (*cluster.RestoreSource, error) {
+			return storage.ReadRestoreSource(ctx, r.cfg, clusterID)
+		}
+	}
 	if c.FirstUser, err = r.cfg.Bootstrap.FirstUser(r.secrets.trust); err != nil {
 		return err
 	}
