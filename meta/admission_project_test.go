@@ -167,6 +167,33 @@ func TestRegistryWideRuleCanDenyProjectExemptions(t *testing.T) {
 	c.must(c.move(d))
 }
 
+func TestAProjectAdminDoesNotReplaceAnApprovedExemption(t *testing.T) {
+	const exemption = `id: "CVE-1" repositories: "a/**"`
+	c := newAdmissionFixtureOfVersion(t, version11)
+	c.policy(`gates {name: "g" repositories: "a/app" severity: SEVERITY_HIGH deny_project_exemptions: true}`)
+	as := c.withUsers()
+	c.must(c.setOwn("a", `gates {name: "own" repositories: "a/**" severity: SEVERITY_HIGH}`))
+	replace := func() error {
+		as("root")
+		c.must(c.exempt(exemption))
+		c.must(c.exempt(exemption))
+		as("lead")
+		return c.exempt(exemption)
+	}
+	c.must(replace()) // old log entries keep their results
+
+	c.by = nil
+	c.must(c.text(raiseTo12))
+	c.expect(replace(), "denied", "would ignore your replacement")
+	if all, _ := c.view().Exemptions(c.wall); len(all) != 1 || !all[0].GetByRegistryAdmin() {
+		t.Errorf("got %v, want the approved exemption", all)
+	}
+
+	as("root")
+	c.policy(cleanProd)
+	c.must(replace())
+}
+
 func TestProjectPolicyIsConfinedAndLimitedPerProject(t *testing.T) {
 	c := newAdmissionFixture(t, signedProd)
 	signers := func(n int) (text string) {

@@ -118,10 +118,14 @@ func mayOverlap(patterns []string, pattern string) bool {
 // IgnoredBy returns the names of the registry-wide rules that ignore an exemption, because no registry-wide admin created
 // it. It reads no row.
 func (v *View) IgnoredBy(e *metav1.Exemption) (gates []string) {
+	return ignoredBy(v.verdicts, e)
+}
+
+func ignoredBy(p *metav1.VerdictPolicy, e *metav1.Exemption) (gates []string) {
 	if e.GetByRegistryAdmin() || e.GetRepositories() == policy.Everything {
 		return nil
 	}
-	for _, g := range v.verdicts.GetGates() {
+	for _, g := range p.GetGates() {
 		if g.GetDenyProjectExemptions() && mayOverlap(g.GetRepositories(), e.GetRepositories()) {
 			gates = append(gates, g.GetName())
 		}
@@ -145,6 +149,15 @@ func (t *change) checkExemptionAllowed(pattern string) (err error) {
 		}
 	}
 	return err
+}
+
+// losesApproval reports whether a rule that accepts an existing exemption, which may be nil, would ignore the caller's replacement.
+func (t *change) losesApproval(existing *metav1.Exemption) bool {
+	if t.system.GetVersion() < version12 || !existing.GetByRegistryAdmin() || t.rights.Allows(policy.Administer, policy.Everything) {
+		return false
+	}
+	pattern := existing.GetRepositories()
+	return len(ignoredBy(t.policyOf(pattern), &metav1.Exemption{Repositories: pattern})) > 0
 }
 
 // Exemptions lists the unexpired exemptions, sorted by project and vulnerability. now is the wall time in Unix
@@ -212,6 +225,10 @@ func (t *change) setExemption(c *metav1.SetExemption) (*metav1.Result, error) {
 		t.event(&metav1.Event{Action: metav1.Action_ACTION_END_EXEMPTION, Repository: pattern, Subject: name})
 	case err != nil:
 		return nil, err
+	case t.losesApproval(existing):
+		return nil, Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_VERDICT, "exemption %.80q of %s: "+
+			"was created by a registry-wide admin, and a registry-wide vulnerability policy would ignore your replacement: "+
+			"ask a registry-wide admin to change it", name, pattern)
 	case existing != nil && !coversExemption(e, existing): // the default name does not include the image, so names can collide
 		return nil, conflict(metav1.Noun_NOUN_VERDICT, "exemption %.80q of %s: "+
 			"applies to another vulnerability, image or package, and would be replaced: "+
