@@ -28,8 +28,8 @@ type Summary struct {
 	Signatures string
 	// Signers are the names of the signers with a valid signature.
 	Signers []string
-	// Platforms counts the runnable platforms, if a scanner covers the repository. Of these, Scanned have a completed
-	// scan and Unscannable are of a kind that no scanner supports.
+	// Platforms counts the runnable platforms, if a scanner covers the repository. Of these, Scanned have completed
+	// scans and no failed rescan, as in searches, and Unscannable are of a kind that no scanner supports.
 	Platforms, Scanned, Unscannable int
 	// Findings counts vulnerabilities by metav1.Severity. Each count is the maximum over all reports, because platforms
 	// mostly share their vulnerabilities.
@@ -48,19 +48,20 @@ func (v *View) Summary(repository string, d Digest, now int64) (s Summary, err e
 	}
 	platforms, err := v.Platforms(repository, d)
 	for _, platform := range platforms {
-		scanned, unscannable := false, true
+		var results []scanResult
+		unscannable := true
 		for _, scanner := range scanners {
 			r, err := v.ReportIn(repository, platform, scanner.GetName())
 			if err != nil {
 				return s, err
 			}
-			scanned = scanned || (r.GetScanned() != nil && !isUnscannable(r))
+			results = append(results, scanResult{report: r})
 			unscannable = unscannable && isUnscannable(r)
 			s.count(r)
 		}
 		s.Platforms++
 		switch {
-		case scanned:
+		case lastScansSucceeded(results):
 			s.Scanned++
 		case unscannable:
 			s.Unscannable++

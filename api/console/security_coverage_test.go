@@ -96,3 +96,19 @@ func TestTheVulnerabilitiesOfAnImageAreFilteredAsInTheSearch(t *testing.T) {
 		p.lacks("CVE-3")
 	}
 }
+
+func TestAFailedRescanDoesNotLookClean(t *testing.T) {
+	d := newImageFixture(t)
+	image := d.plain("shop/app", "a", "v1")
+	d.scanned("shop/app", image)
+	d.get(shopApp.URL()).has("No vulnerabilities")
+	d.command(&metav1.Command{Kind: &metav1.Command_PutReport{PutReport: &metav1.PutReport{
+		Repository: "shop/app", Digest: packedDigest(image).Bytes(), Scanner: "trivy",
+		Report: &metav1.Report{Outcome: metav1.ScanOutcome_SCAN_OUTCOME_FAILED},
+	}}})
+	for _, path := range []string{shopApp.URL(), shopApp.SecurityURL("v1")} {
+		p := d.get(path)
+		p.has("Not scanned")
+		p.lacks("No vulnerabilities")
+	}
+}

@@ -559,7 +559,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $value | humanizePercentage }} of tagged images have not been scanned."
-          description: "More than 10% of tagged images have no scan report."
+          description: "More than 10% of tagged images lack a scan, or their last scan failed."
           runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/docs/admin/policies.md#alerts
       - alert: PontoonUnsignedImages
         expr: max by (job) (pontoon_verdict_failing_tags{job=~"pontoon.*", kind="require"}) > 0
