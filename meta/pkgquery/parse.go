@@ -255,7 +255,20 @@ func (p *parser) addLicense(text string) error {
 		return errors.New("expected one license, such as MIT or GPL-*: search for each alternative separately")
 	}
 	for _, license := range licenses {
-		p.filters = append(p.filters, anyOf(termLicense+license))
+		p.filters = append(p.filters, anyOf(licensePatterns(license)...))
 	}
 	return nil
+}
+
+// licensePatterns returns the patterns for a license and, if it is the name of a GNU license, for its SPDX ID. An ID or a pattern is
+// not widened, so that GPL-2.0-only does not find GPL-2.0-or-later.
+func licensePatterns(license string) []string {
+	id := gnuLicenseID(license)
+	if id == "" || strings.HasPrefix(license, id) || strings.HasPrefix(license, "licenseref-") || strings.Contains(license, "*") {
+		return []string{termLicense + license}
+	}
+	if !strings.Contains(license, ".0") {
+		id = strings.TrimSuffix(id, ".0") // LGPLv2 includes LGPL-2.1
+	}
+	return []string{termLicense + license, termLicense + id}
 }

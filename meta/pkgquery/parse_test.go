@@ -29,3 +29,22 @@ func TestAVulnerabilityIDIsRecognizedByItsSyntax(t *testing.T) {
 		t.Errorf("got %v and %v, want an ambiguous package", q, err)
 	}
 }
+
+func TestTheNameOfAGNULicenseFindsItsID(t *testing.T) {
+	for _, c := range []struct{ search, finds, omits string }{
+		{"AGPLv3", "AGPL-3.0-only", "GPL-3.0-only"},
+		{"GPLv3", "GPL-3.0-or-later", "GPL-2.0-only"},
+		{"GNU AGPL", "AGPL-3.0-only", "LGPL-3.0-only"},
+		{"GNU Affero General Public License", "AGPL-3.0-only", "GPL-3.0-only"},
+		{"LGPLv2", "LGPL-2.1-only", "LGPL-3.0-only"},
+		{"LGPLv2.0", "LGPL-2.0-only", "LGPL-2.1-only"},
+		{"GPL-2.0-only", "GPL-2.0-only", "GPL-2.0-or-later"},
+		{"*GPL-2.0-only", "LGPL-2.0-only", "GPL-2.0-or-later"},
+		{"LicenseRef-GPL-acme", "LicenseRef-GPL-acme", "GPL-2.0-only"},
+	} {
+		q, err := Parse(Search{License: c.search})
+		if err != nil || !q.Matches(Package{Name: "a", License: c.finds}) || q.Matches(Package{Name: "a", License: c.omits}) {
+			t.Errorf("%+v: got %v and %v", c, q.Clauses, err)
+		}
+	}
+}
