@@ -115,8 +115,25 @@ func (c *Console) quotaForm(v *visit, at place) (*page, error) {
 			formField{Name: "bytes", Key: "quota.bytes", Value: sizeValue(old.GetBytes())}, tags,
 			formField{Name: "trash", Key: "quota.trash", Value: sizeValue(old.GetHeld())}),
 		More: formFields{{Name: "unreferenced", Key: "quota.unreferenced", Value: sizeValue(old.GetUnnamed())}},
-		Do:   func() error { return c.saveQuota(v, at, cmp.Or(project, v.form("project"))) },
+		Do: func() error {
+			if project == "" {
+				return c.createQuota(v, at, v.form("project"))
+			}
+			return c.saveQuota(v, at, project)
+		},
 	}}}, nil
+}
+
+// createQuota redirects to the edit form if the project has its own quota, whose other limits the empty fields would remove.
+func (c *Console) createQuota(v *visit, at place, project string) error {
+	current, err := c.quotaOf(v, project)
+	if err != nil {
+		return err
+	}
+	if project != "" && current.GetQuota() != nil && !current.GetInherited() {
+		return v.redirectWith(at.link("edit", "project", project), notice{Tone: warn, Key: "quota.exists", Args: []string{project}})
+	}
+	return c.saveQuota(v, at, project)
 }
 
 func (c *Console) saveQuota(v *visit, at place, project string) (err error) {

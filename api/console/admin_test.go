@@ -150,6 +150,11 @@ func TestQuotaIsSetInheritedAndRemoved(t *testing.T) {
 	list.has("Saved the default quota", "Storage 1.0 GiB Tags No limit", "of 1.0 GiB 1 0 B Default quota")
 	d.submit(d.click(list, "Edit shop").form("save-quota", "tags", "1.5")).has("not a whole number")
 	d.submit(d.click(list, "Edit shop").form("save-quota", "tags", "10")).has("of 1.0 GiB 1 of 10 0 B Own quota")
+	for _, project := range []string{"shop", "*"} {
+		edit := d.submit(d.click(list, "Set a quota").form("save-quota", "project", project, "tags", "200"))
+		edit.has("already has a quota")
+		d.submit(edit.form("save-quota")).has("Storage 1.0 GiB Tags No limit", "of 1.0 GiB 1 of 10 0 B Own quota")
+	}
 	d.submit(d.click(list, "Edit shop").form("save-quota", "tags", "", "bytes", "")).has("0 B Default quota")
 	d.submit(d.click(list, "Set a quota").form("save-quota", "project", "shpo", "tags", "5")).has("is it spelled right?")
 }

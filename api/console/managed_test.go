@@ -171,11 +171,11 @@ func TestManagedObjectsAreNotChangedThroughOtherForms(t *testing.T) {
 	before := d.callObjects("ListObjects", "{}")
 	for _, f := range []form{
 		d.get("/ui/projects/shop/members/edit").form("save-member", "name", "ben", "role", "admin"),
-		d.get("/ui/admin/quotas/edit").form("save-quota", "project", "shop", "tags", "1"),
 		d.get("/ui/projects/shop/settings/delete").form("delete", "confirm", "shop"),
 	} {
 		d.submit(f).wantStatus(http.StatusConflict).has("is managed by git-")
 	}
+	d.submit(d.get("/ui/admin/quotas/edit").form("save-quota", "project", "shop", "tags", "1")).has("nothing was saved", "managed by git-")
 	if after := d.callObjects("ListObjects", "{}"); after != before {
 		t.Errorf("got %s, expected %s", after, before)
 	}
