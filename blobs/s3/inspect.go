@@ -180,8 +180,13 @@ func (in *inspector) checkRule(rule types.LifecycleRule) (found []Finding) {
 		})
 	}
 	expires := !tagged && rule.Expiration != nil && (rule.Expiration.Days != nil || rule.Expiration.Date != nil)
-	if below := strings.TrimPrefix(prefix, in.prefix); !in.mayBeLayers(prefix) {
-		if expires && strings.HasPrefix(below, auxiliaryPrefix) {
+	archive := archiveClass(rule)
+	if !in.mayBeLayers(prefix) {
+		mayBeBackups := !tagged && strings.HasPrefix(prefix, in.prefix+auxiliaryPrefix)
+		if mayBeBackups && archive != "" {
+			addGrave("transition", "moves backups to %s, where they cannot be read at once: a restore fails. Remove the transition", archive)
+		}
+		if mayBeBackups && expires {
 			addGrave("backups", "deletes backups by age while the registry still relies on them: "+
 				"a restore may find them missing or incomplete. "+
 				"Remove the rule: backup.keep and backup.keepfor already limit backups")
@@ -202,12 +207,21 @@ func (in *inspector) checkRule(rule types.LifecycleRule) (found []Finding) {
 		addGrave("expiration", "deletes objects by age: layers that are in use will be LOST. "+
 			"Remove it, or limit it to a prefix outside of the registry's %q", in.prefix)
 	}
-	for _, t := range rule.Transitions {
-		if c := t.StorageClass; c == types.TransitionStorageClassGlacier || c == types.TransitionStorageClassDeepArchive {
-			addGrave("transition", "moves objects to %s, where they cannot be read at once: pulls fail. Remove the transition", c)
-		}
+	if archive != "" {
+		addGrave("transition", "moves objects to %s, where they cannot be read at once: pulls fail. Remove the transition", archive)
 	}
 	return found
+}
+
+// archiveClass returns the first storage class of a rule's transitions whose objects must be restored before a read, or "". Besides
+// Amazon's DEEP_ARCHIVE, it recognizes Tencent's ARCHIVE, and Alibaba's Archive and ColdArchive.
+func archiveClass(rule types.LifecycleRule) types.TransitionStorageClass {
+	for _, t := range rule.Transitions {
+		if c := t.StorageClass; c == types.TransitionStorageClassGlacier || strings.HasSuffix(strings.ToUpper(string(c)), "ARCHIVE") {
+			return c
+		}
+	}
+	return ""
 }
 
 // auxiliaryPrefix starts the names of the objects that are stored next to the layers: backups and the ownership marker.

@@ -108,7 +108,14 @@ func TestInspectReportsHarmfulLifecycleRules(t *testing.T) {
 	abort := func(days string) string {
 		return "<AbortIncompleteMultipartUpload><DaysAfterInitiation>" + days + "</DaysAfterInitiation></AbortIncompleteMultipartUpload>"
 	}
+	move := func(prefix, class string) string {
+		return begin + "<Prefix>" + prefix + "</Prefix><Transition><Days>0</Days><StorageClass>" + class + "</StorageClass></Transition>" + end
+	}
 	for name, test := range map[string]struct{ rules, want string }{
+		"archived backups":           {move("registry/pontoon-backup/", "DEEP_ARCHIVE"), "transition!"},
+		"readable backups":           {move("registry/pontoon-backup/", "GLACIER_IR"), ""},
+		"archived logs":              {move("registry/old-logs/", "GLACIER"), ""},
+		"archived by Alibaba":        {move("", "ColdArchive"), "transition!"},
 		"everything expires":         {begin + all + days + end, "expiration!"},
 		"by date":                    {begin + all + "<Expiration><Date>2030-01-01T00:00:00Z</Date></Expiration>" + end, "expiration!"},
 		"no filter at all":           {begin + "<Prefix></Prefix>" + days + end, "expiration!"},
