@@ -60,16 +60,26 @@ func isUnassessed(r *metav1.Report) bool { return strings.HasPrefix(assessmentOf
 // IsPartlyScanned reports whether an image has completed scans, and all of them omit its operating system. It is false before
 // version 12, so that other programs start to reject such an image when policies do.
 func (v *View) IsPartlyScanned(repository string, d Digest) (partly bool) {
+	return v.hasOnlyScans(repository, d, omitsSystem)
+}
+
+// IsUnassessed is like IsPartlyScanned, but is also true after the end of support of the operating system.
+func (v *View) IsUnassessed(repository string, d Digest) bool {
+	return v.hasOnlyScans(repository, d, isUnassessed)
+}
+
+// hasOnlyScans reports whether an image has completed scans, and all of them match. It is false before version 12.
+func (v *View) hasOnlyScans(repository string, d Digest, matches func(*metav1.Report) bool) (found bool) {
 	scanners, _ := v.ScannersOf(repository) // the error is kept in rows.err
 	for _, s := range scanners {
 		switch report := v.reportWithEncryption(d, s.GetName()); {
-		case omitsSystem(report):
-			partly = true
+		case matches(report):
+			found = true
 		case report.GetScanned() != nil && !isUnscannable(report):
 			return false
 		}
 	}
-	return partly && v.system.GetVersion() >= version12
+	return found && v.system.GetVersion() >= version12
 }
 
 // CoveredComponents returns the components that a scan has covered, such as "debian 12.5".

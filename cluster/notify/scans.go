@@ -21,10 +21,9 @@ func summarizeReport(report *metav1.Report) *payload.Scan {
 }
 
 // worstScan summarizes the current report with the most severe vulnerability of an event's image. It returns nil if no
-// report is left, if one cannot be read, or if a partial scan found nothing, which would look clean.
+// report is left, if one cannot be read, or if nothing was found in an unassessed image, which would look clean.
 func worstScan(v *meta.View, e *metav1.Event) *payload.Scan {
 	var worst *metav1.Report
-	partial := v.IsPartlyScanned(e.GetRepository(), meta.Digest(e.GetAfter()))
 	scanners, _ := v.ScannersOf(e.GetRepository()) // PartialReportIn returns the same error
 	for _, s := range scanners {
 		switch report, err := v.PartialReportIn(e.GetRepository(), meta.Digest(e.GetAfter()), s.GetName()); {
@@ -35,11 +34,11 @@ func worstScan(v *meta.View, e *metav1.Event) *payload.Scan {
 			worst = report
 		}
 	}
-	if worst == nil || (partial && len(worst.GetCounts()) == 0) {
+	if worst == nil || (len(worst.GetCounts()) == 0 && v.IsUnassessed(e.GetRepository(), meta.Digest(e.GetAfter()))) {
 		return nil
 	}
 	scan := summarizeReport(worst)
-	scan.Partial = partial
+	scan.Partial = v.IsPartlyScanned(e.GetRepository(), meta.Digest(e.GetAfter()))
 	return scan
 }
 

@@ -4,6 +4,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/pontoon-registry/pontoon/meta"
 )
 
 func TestOnlyFirstAndRequestedScansAreReportedAsComplete(t *testing.T) {
@@ -53,11 +55,14 @@ func TestOnlyFirstAndRequestedScansAreReportedAsComplete(t *testing.T) {
 		w.do(`set_scanners {scanners {name: "slow"}}`)
 		w.do(rescan, "a/x")
 		scan("v2", "slow", unassessed, "", `"totals":{"high":1},"fixable":0,"partial":true}`)
-		scan("v1", "slow", unassessed, "", "scan.complete")
-		w.mu.Lock()
-		defer w.mu.Unlock()
-		if strings.Contains(w.lastAt["ci"], clean) {
-			t.Errorf("an unassessed image is reported as clean: %s", w.lastAt["ci"])
+		for _, outcome := range []string{unassessed, `DONE covered: "not assessed: ` + meta.ReasonEndOfSupport + `debian 9"`} {
+			scan("v1", "slow", outcome, "", "scan.complete")
+			w.mu.Lock()
+			if strings.Contains(w.lastAt["ci"], clean) {
+				t.Errorf("an unassessed image is reported as clean: %s", w.lastAt["ci"])
+			}
+			w.mu.Unlock()
+			w.do(rescan, "a/*")
 		}
 	})
 }
