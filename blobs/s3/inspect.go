@@ -184,7 +184,7 @@ func (in *inspector) checkRule(rule types.LifecycleRule) (found []Finding) {
 	if !in.mayBeLayers(prefix) {
 		mayBeBackups := !tagged && strings.HasPrefix(prefix, in.prefix+auxiliaryPrefix)
 		if mayBeBackups && archive != "" {
-			addGrave("transition", "moves backups to %s, where they cannot be read at once: a restore fails. Remove the transition", archive)
+			addGrave("transition", "moves backups to %s, where they cannot be read at once: restores fail. Remove the transition", archive)
 		}
 		if mayBeBackups && expires {
 			addGrave("backups", "deletes backups by age while the registry still relies on them: "+
