@@ -11,7 +11,7 @@ import (
 )
 
 // pullRuleRanges are the key ranges with rules that decide pulls. All other rows that a pull reads describe the image.
-var pullRuleRanges = []byte{rangeVerdictPolicy, rangeProjectRules, rangeExemption, rangeRevocation, rangeScanners}
+var pullRuleRanges = []byte{rangeVerdictPolicy, rangeProjectRules, rangeExemption, rangeRevocation, rangeScanners, rangeProxy}
 
 // ChangedPullRules returns patterns that cover all repositories whose pulls may differ between before and v, and the projects whose
 // policy differs, with "" for the registry. v must come from before.Suppose or before.Draft. The cost depends only on its writes.
@@ -43,12 +43,32 @@ func (v *View) ChangedPullRules(before *View) (patterns, projects []string, err 
 				for _, e := range differing(before.exemptions(project), v.exemptions(project)) {
 					patterns = append(patterns, e.GetRepositories())
 				}
+			case rangeProxy:
+				prefix, _ := cutName([]byte(w.key[1:]))
+				if !proto.Equal(pullSettings(before.proxyAt(prefix)), pullSettings(v.proxyAt(prefix))) {
+					patterns = append(patterns, prefix+policy.Everything)
+				}
 			default:
 				patterns = append(patterns, policy.Everything)
 			}
 		}
 	}
 	return patterns, projects, cmp.Or(before.err, v.err)
+}
+
+// pullSettings returns the fields of a proxy, which may be nil, that can deny the pull of a cached image.
+func pullSettings(p *metav1.Proxy) *metav1.Proxy {
+	return &metav1.Proxy{Upstream: p.GetUpstream(), Allow: p.GetAllow(), MinAge: p.GetMinAge()}
+}
+
+// cacheDenial returns the error with which a pull-through cache or its upstream denies a stored image at a wall time, or nil.
+func (v *View) cacheDenial(image Image, now int64) error {
+	from, err := v.proxied(image.Repository)
+	wait, _ := v.Proxies().Wait(from, image.Tag, image.Digest, now) // the error is kept in rows.err
+	if wait.Due {
+		wait.Denial = nil
+	}
+	return cmp.Or(err, v.Proxies().UpstreamDenial(image.Repository, image.Digest), wait.Denial)
 }
 
 // differing returns the entries that are in only one of two lists.
@@ -88,6 +108,9 @@ func (v *View) PreviewPull(image Image, rename *metav1.StartRename, now int64) (
 	ev.from = rename.GetFrom() // the revocations of both names apply, as in a promotion
 	if image.Repository == rename.GetFrom() {
 		ev.from, ev.newName = rename.GetRepository(), rename.GetRepository()
+	}
+	if denial := v.cacheDenial(image, now); denial != nil {
+		out.Standing, out.Reason = Unmet, denial.Error()
 	}
 	rules := admissionRules(ev.policy, v.system, ev.ruleName())
 	pull := ev.evaluatePull(rules, image.Tag, image.Digest, v.body(image.Digest))

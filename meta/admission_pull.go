@@ -30,6 +30,17 @@ type Pull struct {
 	Refusal error
 	// FailClosed is true if a policy that denies unscanned images is among the rules that deny the pull.
 	FailClosed bool
+	// deniesPushers is true in a pull-through cache, where nobody can push or sign.
+	deniesPushers bool
+}
+
+// Denial returns Refusal, unless the caller is exempt. mayPush is true if the caller has push permission, as a signer has, who pulls
+// the image that it signs.
+func (p Pull) Denial(mayPush bool) error {
+	if mayPush && !p.deniesPushers {
+		return nil
+	}
+	return p.Refusal
 }
 
 // JudgePull is like JudgePullOf, for a caller that does not have the manifest's body. It makes fewer checks of the body.
@@ -78,11 +89,16 @@ func (ev *evaluator) evaluatePull(rules []admissionRule, tag string, d Digest, b
 	if len(failed) > 0 {
 		p.report(ev.repository+"@"+d.String(), failed)
 	}
+	if p.Refusal != nil {
+		row := ev.rows.repository(ev.repository)
+		inCache := isCached(row) || (row == nil && ev.proxyOf(ev.repository) != nil)
+		p.deniesPushers = inCache && (p.FailClosed || ev.system.GetVersion() >= version12)
+	}
 	return p
 }
 
 // CheckSource returns the error with which a pull of a promotion's image or of one of its platforms would fail at a wall time. mayPush is
-// true if the caller may push to the source, which exempts it from policies.
+// true if the caller has push permission for the source.
 func (p Promotion) CheckSource(v *View, mayPush bool, now int64) error {
 	if v.system.GetVersion() < version12 {
 		return nil
@@ -92,11 +108,9 @@ func (p Promotion) CheckSource(v *View, mayPush bool, now int64) error {
 		if err := v.Proxies().UpstreamDenial(p.From, d); err != nil {
 			return err
 		}
-		if mayPush {
-			continue
-		}
-		if pull, err := v.JudgePullOf(p.From, "", d, v.body(d), now); err != nil || pull.Refusal != nil {
-			return cmp.Or(err, pull.Refusal)
+		pull, err := v.JudgePullOf(p.From, "", d, v.body(d), now)
+		if err := cmp.Or(err, pull.Denial(mayPush)); err != nil {
+			return err
 		}
 	}
 	return v.err

@@ -20,6 +20,7 @@ import (
 //	rangeRepository       the repository's deletion was interrupted
 //	rangePin              the pin has expired
 //	rangeFreeze           a freeze in the row may have expired
+//	rangeEndedFreeze      the row may have expired
 //	rangeSeen             the imported store was decommissioned
 //	rangeReport           no repository has the scanned image any more
 //	rangeRename           the row may have expired
@@ -71,10 +72,11 @@ func (t *txn) runCleanupTask(c cleanupTask) (work int) {
 	t.cause = c.cause
 	switch c.key[0] {
 	case rangeHistory:
-		t.trash().release(t.formerValue(c.key), metav1.Release_RELEASE_WINDOW)
+		t.trash().endWindow(t.formerValue(c.key))
 	case rangeHeld:
 		if !t.hasPrefix(l.key(rangeClaim, Digest(rest))) {
 			t.keepSignatures(l.Repository, Digest(rest), t.held(l, Digest(rest)).GetVouched())
+			t.keepRevokedChildren(l.Repository, Digest(rest), t.held(l, Digest(rest)).GetManifest())
 			return t.trash().unhold(l, Digest(rest))
 		}
 	case rangeManifest:
@@ -93,6 +95,10 @@ func (t *txn) runCleanupTask(c cleanupTask) (work int) {
 		return t.continueDeletion(name)
 	case rangeFreeze:
 		t.expireFreezes(name)
+	case rangeEndedFreeze:
+		if len(t.endedFreezes(name)) == 0 {
+			t.buf.del(c.key)
+		}
 	case rangeRename:
 		t.expireRename(name)
 	case rangeSystem:

@@ -12,12 +12,15 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-const rangeFreeze byte = 0x50 // name first component, or ** -> Freezes
+const (
+	rangeFreeze      byte = 0x50 // name first component, or ** -> Freezes
+	rangeEndedFreeze byte = 0x52 // the same key -> Freezes: each has the stamp of its end, and the deadline for the trash
+)
 
 // freezeFeature declares the commands, key ranges and events of freezes.
 var freezeFeature = feature{
 	commands: []commandSpec{command(version7, adminOfRepositories, (*txn).setFreeze)},
-	ranges:   []keyRange{{rangeFreeze, "freeze", restoreKeep}},
+	ranges:   []keyRange{{rangeFreeze, "freeze", restoreKeep}, {rangeEndedFreeze, "ended freeze", restoreKeep}},
 	actions: actionNames{
 		metav1.Action_ACTION_FREEZE:     "freeze.set",
 		metav1.Action_ACTION_END_FREEZE: "freeze.end",
@@ -26,7 +29,7 @@ var freezeFeature = feature{
 
 // A freeze keeps the content of repositories unchanged (META-15). Commands with the flag changesRepository are rejected.
 // Leader jobs are not: retention, the collection of untagged manifests and cleanup tasks skip frozen repositories and
-// continue with the others.
+// continue with the others. A freeze also denies restores, so the trash does not expire until some time after its end.
 
 const (
 	// maxFreeze is the longest duration of a freeze, so that a forgotten freeze expires.
@@ -37,6 +40,8 @@ const (
 	maxReason  = 200
 	// freezeRecheckInterval is how often a postponed cleanup task checks a freeze again, because it may be ended early.
 	freezeRecheckInterval = units.Hour
+	// trashAfterFreeze is how long the trash stays restorable after a freeze.
+	trashAfterFreeze = units.Day
 )
 
 // Changes returns the repository whose content or trash a command would change, or "" if there is none. The steps of an
@@ -191,6 +196,7 @@ func (t *change) setFreeze(c *metav1.SetFreeze) (*metav1.Result, error) {
 		return nil, t.noFreeze(pattern)
 	case c.GetTtl() == 0:
 		t.event(&metav1.Event{Action: metav1.Action_ACTION_END_FREEZE, Subject: pattern})
+		t.recordFreezeEnd(pattern)
 	case n == len(all) && (n >= 2*maxFreezes || (n >= maxFreezes && f.GetAuthority() != policy.Everything)):
 		return nil, tooLarge(metav1.Noun_NOUN_FREEZE, "freeze: the project has the maximum of %d: delete some, or use a pattern", n)
 	default:
@@ -224,10 +230,45 @@ func (t *change) expireFreezes(pattern string) (rest []*metav1.Freeze) {
 			rest = append(rest, f)
 		} else {
 			t.event(&metav1.Event{Action: metav1.Action_ACTION_END_FREEZE, Subject: f.GetRepositories() + " expired"})
+			t.recordFreezeEnd(f.GetRepositories())
 		}
 	}
 	t.putFreezes(pattern, rest)
 	return rest
+}
+
+// endedFreezes returns the ended freezes in the row of a repository or pattern that still keep the trash, newest first.
+func (t *change) endedFreezes(pattern string) []*metav1.Freeze {
+	row := &metav1.Freezes{}
+	t.read(inRange(rangeEndedFreeze, freezeKey(nil, pattern)), row)
+	return slices.DeleteFunc(row.GetFreezes(), func(f *metav1.Freeze) bool { return f.GetUntil() <= t.now() })
+}
+
+func (t *change) recordFreezeEnd(pattern string) {
+	if t.system.GetVersion() < version12 {
+		return
+	}
+	key := inRange(rangeEndedFreeze, freezeKey(nil, pattern))
+	ended := &metav1.Freeze{Repositories: pattern, Set: t.stamp(), Until: t.now() + trashAfterFreeze}
+	others := slices.DeleteFunc(t.endedFreezes(pattern), func(f *metav1.Freeze) bool { return f.GetRepositories() == pattern })
+	t.putEmpty(dueKey(ended.GetUntil(), key))
+	t.put(key, &metav1.Freezes{Freezes: slices.Insert(others[:min(len(others), 2*maxFreezes)], 0, ended)})
+}
+
+// trashFrozenUntil returns the deadline until which freezes keep content that was deleted at a stamp in the trash, or 0.
+func (t *change) trashFrozenUntil(repository string, deleted *metav1.Stamp) (until int64) {
+	if t.system.GetVersion() < version12 {
+		return 0
+	}
+	if t.storedFreeze(repository, 0) != nil { // includes an expired freeze whose end is not recorded yet
+		return t.now() + trashAfterFreeze
+	}
+	for _, f := range append(t.endedFreezes(policy.Everything), t.endedFreezes(repository)...) {
+		if f.GetSet().GetIndex() > deleted.GetIndex() && policy.Covers([]string{f.GetRepositories()}, repository) {
+			until = max(until, f.GetUntil())
+		}
+	}
+	return until
 }
 
 func (t *change) putFreezes(pattern string, all []*metav1.Freeze) {

@@ -300,7 +300,33 @@ func (t proxies) mayChange(old, p *metav1.Proxy) error {
 		return nil
 	}
 	project, _, _ := strings.Cut(proxyPrefix(p.GetRepositories()), "/")
-	return t.tx.mayUseRemote(p.GetRemote(), project)
+	return cmp.Or(t.tx.mayUseRemote(p.GetRemote(), project), t.mayBypassRules(old, p))
+}
+
+// mayBypassRules authorizes a new source of images under a registry-wide rule that checks only tag moves, which a proxy skips (META-18).
+func (t proxies) mayBypassRules(old, p *metav1.Proxy) error {
+	sameSource := old.GetRemote() == p.GetRemote() && old.GetUpstream() == p.GetUpstream()
+	if sameSource || t.tx.system.GetVersion() < version12 || t.tx.rights.Allows(policy.Administer, policy.Everything) {
+		return nil
+	}
+	check := func(rule admissionRule) error {
+		if rule.GetRefusePulls() || !mayOverlap(rule.GetRepositories(), p.GetRepositories()) {
+			return nil
+		}
+		return Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_PROXY, "cache %s: would bypass the registry-wide policy %s, because a "+
+			"cache checks only pulls: ask a registry-wide admin to configure the cache, or to add 'pulls: deny' to the policy",
+			p.GetRepositories(), rule.GetName())
+	}
+	var err error
+	for _, rule := range t.tx.verdicts.GetRequirements() {
+		err = cmp.Or(err, check(rule))
+	}
+	for _, gate := range t.tx.verdicts.GetGates() {
+		if !gate.GetAllowPushes() {
+			err = cmp.Or(err, check(gate))
+		}
+	}
+	return err
 }
 
 // checkNew rejects a new proxy that would exceed the limits or cover a reserved name.

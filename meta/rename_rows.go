@@ -25,6 +25,7 @@ func (r renamer) copyStages(admission *renameAdmission) []renameStage {
 		{rangeManifest, r.copyManifest},
 		{rangePendingDeletion, r.copyPendingDeletion},
 		{rangeDeparted, r.copyRow},
+		{rangeRevokedChild, r.copyRow},
 		{rangeGraced, r.copyGrace},
 		{rangeDescription, r.copyRow},
 		{rangeReadme, r.copyRow},

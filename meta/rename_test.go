@@ -25,6 +25,7 @@ var (
 	// keptRanges keep their rows under the old name.
 	keptRanges = []byte{
 		rangeRename, rangeAlias, rangeFormerNames, rangeTombstone, rangeInheritedTag, rangeRenamedLife, // describe the name itself
+		rangeRevokedChild,           // is copied, like a revocation
 		rangeLife, rangeVacatedName, // earlier repositories of that name
 		rangeDue, rangeUpload, rangeMirrorUpload, rangeScanRequest, // expire
 		rangeSeen, rangeMirrorFailure, rangeTicket, rangeDeletedVerdict, // describe other systems
@@ -41,7 +42,7 @@ var (
 		rangePersonalProject, rangePolicy, rangePolicyHistory, rangeProject, rangeProjectPolicy, rangeProjectRetention,
 		rangeProjectRetentionState, rangeProjectRules, rangeProjectRun, rangeProjectSecret, rangeProjectSigners, rangeProjectStart,
 		rangeProxy, rangePullProfile, rangeQuota, rangeRemote, rangeRemoteUser, rangeReplica, rangeReplicaCopy, rangeReplicaDeletion,
-		rangeRegionCopy, rangeRegionStores, rangeSeal,
+		rangeRegionCopy, rangeRegionStores, rangeSeal, rangeEndedFreeze,
 		rangeRevokedLogin, rangeRevokedRemote,
 		rangeRevokedCreator, // has patterns, which apply to a state from before any later rename
 		rangeReport, rangeRestoring, rangeRetention, rangeRetentionState, rangeRetiredSecret, rangeRevocation, rangeRun,

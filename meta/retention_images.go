@@ -18,8 +18,10 @@ func (r Retention) keepNeededImages(s *throttledScan, rules []*metav1.RetentionR
 		keptImages[t.Image] = keptImages[t.Image] || !t.Remove
 	}
 	hasPolicies := r.v.HasVerdictRules(s.repository)
-	hasOtherRules := len(rules) > 1 || len(r.v.rules.Protections(cmp.Or(r.newName, s.repository), "")) > 0
-	keepsReplaced := hasOtherRules && !r.once && !isCached(r.v.repository(s.repository))
+	// A single rule without delete_replaced has decided already, which saves a lookup for each tag.
+	usesFormerTags := len(rules) > 1 || slices.ContainsFunc(rules, deletesReplaced) ||
+		len(r.v.rules.Protections(cmp.Or(r.newName, s.repository), "")) > 0
+	keepsReplaced := usesFormerTags && !r.once && !isCached(r.v.repository(s.repository))
 	for _, t := range tags {
 		if keptImages[t.Image] || !s.step() {
 			continue
@@ -36,8 +38,7 @@ func (r Retention) keepNeededImages(s *throttledScan, rules []*metav1.RetentionR
 	}
 }
 
-// formerTagVerdict applies the protections and rules of the tags that have moved away from a tag's image, as replacedVerdict does. The
-// rules that match the tag itself have decided already.
+// formerTagVerdict applies the protections and rules of the tags that have moved away from a tag's image, as replacedVerdict does.
 func (r Retention) formerTagVerdict(repository string, rules []*metav1.RetentionRule, t *retention.Tag) retention.Verdict {
 	verdict, d, now := t.Verdict, Digest(t.Image), r.v.ClusterTime()
 	for _, v := range r.v.formerTags(r.v.life(repository), d) {
@@ -51,7 +52,7 @@ func (r Retention) formerTagVerdict(repository string, rules []*metav1.Retention
 		age := now - v.GetEnded().GetClusterTime() - r.v.skippedSince(v.GetEnded().GetIndex())
 		for _, rule := range rules {
 			period := max(rule.GetDeleteReplaced(), rule.GetKeepPulled())
-			if period == 0 || !retention.Names(rule, v.Tag) || retention.Names(rule, t.Name) {
+			if period == 0 || !retention.Names(rule, v.Tag) {
 				continue
 			}
 			if age < rule.GetDeleteReplaced() || r.v.usedWithin(repository, d, now, period) {

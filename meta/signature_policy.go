@@ -359,19 +359,21 @@ func (ev *evaluator) findUnverified(s *metav1.Signer, info *signatureInfo, stale
 func (ev *evaluator) findRevocation(d Digest) *metav1.Revocation {
 	info := ev.signatureInfo(d)
 	if !info.searched {
-		info.anyRevocation, info.searched = ev.searchRevocation(d), true
+		hasSigner := func(j *metav1.Judgement) bool { return len(j.GetSigner()) > 0 }
+		info.anyRevocation, info.searched = ev.searchRevocation(d, hasSigner), true
 	}
 	return info.anyRevocation
 }
 
-func (ev *evaluator) searchRevocation(d Digest) *metav1.Revocation {
+// searchRevocation is like findRevocation, but checks only the selected signatures.
+func (ev *evaluator) searchRevocation(d Digest, selected func(*metav1.Judgement) bool) *metav1.Revocation {
 	for _, each := range append([]Digest{d}, ev.enclosingIndexes(ev.signatureInfo(d))...) {
 		info := ev.signatureInfo(each)
 		if info.revoked != nil {
 			return info.revoked
 		}
 		for _, judgement := range allJudgements(info.verdicts[0]) {
-			if len(judgement.GetSigner()) == 0 {
+			if !selected(judgement) {
 				continue
 			}
 			if revocation := ev.signatureRevoked(judgement); revocation != nil {
@@ -379,7 +381,7 @@ func (ev *evaluator) searchRevocation(d Digest) *metav1.Revocation {
 			}
 		}
 	}
-	return nil
+	return ev.indexRevocation(d)
 }
 
 // everSignedBy reports whether an image has ever had a valid signature by one of the named signers.

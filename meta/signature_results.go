@@ -38,6 +38,7 @@ var verdictFeature = feature{
 		{rangeProjectSigners, "project signers", restoreNewest},
 		{rangeDeletedVerdict, "deleted verdict", restoreNewest},
 		{rangeTargetVerdict, "target verdict", restoreKeep},
+		{rangeRevokedChild, "revoked child", restoreKeep},
 	},
 	actions: actionNames{
 		metav1.Action_ACTION_SET_VERDICT_POLICY: "verdict.apply",

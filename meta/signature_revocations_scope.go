@@ -1,6 +1,7 @@
 package meta
 
 import (
+	"cmp"
 	"slices"
 
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
@@ -8,12 +9,43 @@ import (
 
 // From version 12 on, a revocation also applies to the platforms of an index, to an image whose tag has moved, and to replication.
 
+// rangeRevokedChild keeps the rows of rangeChild for a revoked index that is deleted. Like a revocation, they outlive the repository.
+const rangeRevokedChild byte = 0x8b // name repository, digest child, digest index -> nothing
+
+// keepRevokedChildren records the children of a manifest that leaves its repository or the trash, if a revocation may apply to it.
+func (t *change) keepRevokedChildren(repository string, d Digest, row *metav1.Manifest) {
+	if t.system.GetVersion() < version12 || len(row.GetChildren()) == 0 {
+		return
+	}
+	if len(t.revocations(metav1.Revoked_REVOKED_IMAGE, d.Bytes())) > 0 || t.hasPrefix(inRepository(nil, rangeRevokedChild, repository, d)) {
+		for _, child := range row.GetChildren() {
+			t.putEmpty(inRange(rangeRevokedChild, childKey(nil, repository, Digest(child), d)))
+		}
+	}
+}
+
+// deletedIndexes returns the deleted indexes that contained a manifest, if they were revoked or are still in the trash.
+func (ev *evaluator) deletedIndexes(d Digest) []Digest {
+	return walkRelatives(d, func(from Digest, n int) (indexes []Digest) {
+		for _, repository := range slices.Compact([]string{ev.repository, cmp.Or(ev.from, ev.repository)}) {
+			prefix := inRepository(nil, rangeRevokedChild, repository, from)
+			ev.scan(prefix, nil, func(k, _ []byte) bool {
+				indexes = append(indexes, Digest(k[len(prefix):]))
+				return len(indexes) < n
+			})
+			indexes = append(indexes, ev.heldParents(ev.life(repository), from)...)
+		}
+		return indexes
+	}).all[1:]
+}
+
 // extendsRevocations reports whether the checks of this file can deny anything.
 func (ev *evaluator) extendsRevocations() bool {
 	return ev.system.GetVersion() >= version12 && ev.hasPrefix(prefixKey(nil, rangeRevocation))
 }
 
 // indexRevocation returns a revocation if a manifest belongs only to revoked indexes, including those in the source of a promotion.
+// A deleted index counts only if it is revoked.
 func (ev *evaluator) indexRevocation(d Digest) (revocation *metav1.Revocation) {
 	if !ev.extendsRevocations() {
 		return nil
@@ -27,6 +59,9 @@ func (ev *evaluator) indexRevocation(d Digest) (revocation *metav1.Revocation) {
 		indexes := ev.parents(ev.repository, from, n)
 		if ev.from != "" {
 			indexes = append(indexes, ev.parents(ev.from, from, n)...)
+		}
+		if len(indexes) == 0 {
+			indexes = slices.DeleteFunc(ev.deletedIndexes(from), func(index Digest) bool { return ev.imageRevoked(index) == nil })
 		}
 		inOtherImage = inOtherImage || len(indexes) == 0
 		return indexes
@@ -48,17 +83,29 @@ func (ev *evaluator) revokedUnderFormerTag(rule admissionRule, d Digest) bool {
 	if !ev.extendsRevocations() || ev.findRevocation(d) == nil {
 		return false
 	}
-	hadTag := slices.ContainsFunc(ev.lineage(d).all, func(each Digest) bool {
+	hadTag := slices.ContainsFunc(slices.Concat(ev.lineage(d).all, ev.deletedIndexes(d)), func(each Digest) bool {
 		return slices.ContainsFunc(ev.formerTags(ev.life(ev.repository), each), func(v Value) bool { return appliesToTag(rule, v.Tag) })
 	})
 	return hadTag && ev.failsByRevocation(rule, d)
 }
 
-// CheckNotRevoked returns KIND_DENIED if an image with a revocation fails any signature policy of its repository at a wall time.
+// concernsRevocation reports whether a signature policy applies to a revoked image, or would reject it under another tag because of the
+// revocation. A revoked signature does not concern a policy for other tags and other signers.
+func (ev *evaluator) concernsRevocation(rule *metav1.Requirement, d Digest) bool {
+	tags, cut := ev.tagsOfPull([]admissionRule{rule}, "", d)
+	if cut || appliesToAnyTag(rule, tags) || ev.revokedUnderFormerTag(rule, d) {
+		return true
+	}
+	isRequired := func(j *metav1.Judgement) bool { return slices.Contains(rule.GetSigners(), j.GetSignerName()) }
+	return ev.signatureInfo(d).contents.Revoked || ev.searchRevocation(d, isRequired) != nil
+}
+
+// CheckNotRevoked returns KIND_DENIED if a revocation makes an image fail a signature policy of its repository at a wall time.
 func (v *View) CheckNotRevoked(repository string, d Digest, now int64) error {
 	ev := v.evaluator(repository, now)
 	for _, rule := range admissionRules(ev.policy, v.system, repository) {
-		if ev.extendsRevocations() && ev.failsByRevocation(rule, d) {
+		requirement, ok := rule.(*metav1.Requirement)
+		if ok && ev.extendsRevocations() && ev.failsByRevocation(rule, d) && ev.concernsRevocation(requirement, d) {
 			return Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_VERDICT,
 				"a revoked image is not replicated: replace, delete or exclude it (%s)", ev.ruling(rule, d))
 		}

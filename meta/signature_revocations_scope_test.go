@@ -26,6 +26,60 @@ func TestRevokingAnIndexRevokesItsSignedPlatforms(t *testing.T) {
 	c.expect(c.promote(own, "b/app"), "denied", "revoked")
 }
 
+func TestARevocationOutlastsItsIndex(t *testing.T) {
+	for _, steps := range []string{"revoke delete", "revoke purge", "delete revoke", "delete revoke expire", "revoke purge rename"} {
+		t.Run(steps, func(t *testing.T) {
+			c := newAdmissionFixture(t, twoSigners+strings.Replace(signedPulls, "}", ` tags: "prod"}`, 1))
+			own, shared, repository := c.release("own"), c.release("shared"), app
+			c.releaseIndex(shared)
+			inner := c.indexOf(own, shared)
+			index := c.releaseIndex(inner)
+			c.must(c.move(index))
+			for step := range strings.FieldsSeq(steps) {
+				switch step {
+				case "revoke":
+					c.must(c.revoke("IMAGE", index.Bytes(), ""))
+				case "delete":
+					c.remove(index)
+					c.remove(inner)
+				case "purge":
+					c.must(c.put(app, own, "amd64"))
+					c.must(c.text(`delete_manifest {repository: %q digest: %s for_ever: true}`, app, quoted(index.Bytes())))
+				case "expire":
+					c.wall += 8 * units.Day
+					c.must(c.text(`tidy {}`))
+				case "rename":
+					repository = "a/new"
+					c.must(c.text(`start_rename {from: %q repository: %q}`, app, repository))
+					for i := 0; i < 20 && !renameEnded(c.view().rename(app)); i++ {
+						c.must(c.text(`continue_rename {from: %q repository: %q limit: 1000}`, app, repository))
+					}
+				}
+			}
+			c.expect(c.put(repository, own, "prod"), "denied", "revoked")
+			c.must(c.put(repository, shared, "prod"))
+			if strings.HasPrefix(steps, "delete") {
+				c.pulls("", own, "denied")
+				c.expect(c.promote(own, "a/other"), "denied", "revoked")
+			}
+		})
+	}
+}
+
+func TestARevokedSignatureConcernsOnlyThePoliciesOfItsTagsAndSigner(t *testing.T) {
+	c := newAdmissionFixture(t, signedProd)
+	replicate := func(d Digest) error { return c.view().CheckNotRevoked(app, d, c.wall) }
+	tested, released := c.image("tested"), c.release("released")
+	c.sign(tested, "qa")
+	c.examine(app, tested)
+	c.must(c.revoke("KEY", sumOf("qa"), ""))
+	c.must(c.revoke("KEY", sumOf("ci"), ""))
+	c.must(replicate(tested))
+	c.expect(replicate(released), "denied")
+	c.must(c.revoke("IMAGE", tested.Bytes(), ""))
+	c.expect(replicate(tested), "denied")
+}
+
 func TestARevocationOutlastsTheTagThatAPolicySelects(t *testing.T) {
 	c := newAdmissionFixture(t, twoSigners+strings.Replace(signedPulls, "}", ` tags: "prod"}`, 1))
 	platform, unreleased := c.image("bad"), c.release("unreleased")

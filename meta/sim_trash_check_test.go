@@ -270,7 +270,7 @@ func (w *trashSim) checkMeters(v *View, c *metav1.Command) {
 func (w *trashSim) onlyClaimedIsHeld(v *View) {
 	for _, m := range heldIn(v) {
 		if !slices.ContainsFunc(w.values, func(p endedValue) bool {
-			return p.Life == m.Life && !p.released && w.now < p.until && below(p.name, m.name, false)
+			return p.Life == m.Life && !p.released && w.now < max(p.until, p.frozenUntil) && below(p.name, m.name, false)
 		}) {
 			w.fail("%s of %s is held for no value", m.name, m.Life)
 		}

@@ -64,6 +64,8 @@ type endedValue struct {
 	tag          string
 	ended, since uint64
 	until        int64
+	// frozenUntil is how long a freeze may keep the value after its window.
+	frozenUntil int64
 	// collected means that garbage collection ended the value.
 	moved, collected bool
 	// with holds the manifests and tags that existed beside the value. Those attached to it must be restored with it.
@@ -222,6 +224,11 @@ func (w *trashSim) updateModel(v *View, c *metav1.Command) {
 		}
 		w.endedTags(as, was, is)
 		w.droppedManifests(as, was, is)
+	}
+	for i, p := range w.values {
+		if w.tidied < w.frozen[p.Repository] || c.GetSetFreeze().GetRepositories() == p.Repository {
+			w.values[i].frozenUntil = w.now + trashAfterFreeze
+		}
 	}
 	w.checkMeters(v, c)
 	if bad := checkTimeIndex(v); bad != "" {
@@ -530,6 +537,6 @@ func (w *trashSim) checkEvictions(v *View, project string) {
 func (w *trashSim) keptAnyway(p endedValue) bool {
 	s := w.repos[p.Repository]
 	return s.Life == p.Life && s.live[p.name] || slices.ContainsFunc(w.values, func(q endedValue) bool {
-		return q.Life == p.Life && !q.released && w.tidied < q.until && below(q.name, p.name, false) && (!q.moved || q.name != p.name)
+		return q.Life == p.Life && !q.released && w.tidied < max(q.until, q.frozenUntil) && below(q.name, p.name, false) && (!q.moved || q.name != p.name)
 	})
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/pontoon-registry/pontoon/meta/policy"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
@@ -43,8 +44,8 @@ func (g Guard) SetTag(tag string, d Digest) error { return g.SetTagFrom(g.reposi
 
 // SetTagFrom is like SetTag, for a manifest that has yet to be copied from the repository from.
 func (g Guard) SetTagFrom(from, tag string, d Digest) error {
-	if g.unrestricted(policy.Move) {
-		return nil
+	if err := g.checkPinnedSignatures(from, tag, d); err != nil || g.unrestricted(policy.Move) {
+		return err
 	}
 	r, tombstone := g.access.r, &metav1.Tombstone{}
 	// A deleted list has no signature to lose, and a new signature never has the digest of an old one.
@@ -66,6 +67,22 @@ func (g Guard) SetTagFrom(from, tag string, d Digest) error {
 		return g.check(policy.Sign, tag, nil, "")
 	}
 	return g.check(policy.Create, tag, nil, "")
+}
+
+// checkPinnedSignatures rejects a move of cosign's .sig tag that would remove a signature from a pinned image (META-13). A pull-through
+// cache follows its upstream.
+func (g Guard) checkPinnedSignatures(from, tag string, d Digest) error {
+	if !strings.HasSuffix(tag, ".sig") || g.access.system.GetVersion() < version12 {
+		return nil
+	}
+	r, pinned := g.access.r, g.pins().checkImage(true, SubjectOfTag(tag))
+	if pinned == nil || d == "" || isCached(r.repository(g.repository)) {
+		return nil
+	}
+	if old := Digest(r.tag(g.repository, tag).GetDigest()); old == "" || old == d || g.addsSignature(tag, old, from, d) {
+		return nil
+	}
+	return Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_PIN, "tag %s: can only gain signatures, because %v", tag, pinned)
 }
 
 // MoveTag checks pointing a tag at different content, whether or not the tag exists now.

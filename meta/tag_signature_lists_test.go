@@ -36,3 +36,22 @@ func TestASecondMergeOfSignaturesAddsNothing(t *testing.T) {
 		}
 	}
 }
+
+func TestAPinnedImageOnlyGainsSignatures(t *testing.T) {
+	c := newAdmissionFixture(t, "")
+	image := c.image("app")
+	sign := func(keys ...string) error {
+		var layers []string
+		for _, key := range keys {
+			layers = append(layers, descriptorJSON("application/vnd.dev.cosign.simplesigning.v1+json", digestOf(key)))
+		}
+		list := c.manifest(MediaTypeImage, `"config":%s,"layers":[%s]`, descriptorJSON(imageConfigs[0], image), strings.Join(layers, ","))
+		return c.put(app, list, tagsOfSubject(image)[1])
+	}
+	c.must(sign("ci"))
+	c.must(sign("release"))
+	c.must(c.text(`set_pin {repository: %q digest: %s name: "prod" ttl: %d}`, app, quoted(image.Bytes()), hour))
+	c.expect(sign("ci"), "denied", "is pinned")
+	c.must(sign("release"))
+	c.must(sign("release", "ci"))
+}

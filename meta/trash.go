@@ -46,6 +46,7 @@ func (t trash) holdIfClaimed(repository string, d Digest, row *metav1.Manifest) 
 	if !t.tx.hasHistory() {
 		return
 	}
+	t.tx.keepRevokedChildren(repository, d, row)
 	l := t.tx.life(repository)
 	if t.tx.cause.GetForEver() {
 		t.tx.claimants(l, d, func(v Value) bool {
@@ -62,6 +63,7 @@ func (t trash) holdIfClaimed(repository string, d Digest, row *metav1.Manifest) 
 	held.Dropped, held.Fetched = t.tx.stamp(), isCached(t.tx.repository(repository))
 	held.Vouched = formerSignatures(t.tx.verdict(repository, d), nil)
 	t.tx.put(l.key(rangeHeld, d), held)
+	t.tx.copyUpstreamDenial(inRepository(nil, rangeUpstreamListing, repository, d), l.key(rangeUpstreamListing, d))
 	t.updateHeldRows(l, d, held, t.tx.putEmpty, 1)
 	t.enqueue(l, d)
 }
@@ -104,6 +106,7 @@ func (t trash) unhold(l Life, d Digest) (work int) {
 		return 0
 	}
 	t.tx.del(l.key(rangeHeld, d))
+	t.tx.delIfExists(l.key(rangeUpstreamListing, d))
 	t.updateHeldRows(l, d, held, t.tx.del, -1)
 	for _, child := range held.GetManifest().GetChildren() {
 		t.claimEnded(l, Digest(child))

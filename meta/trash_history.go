@@ -234,6 +234,18 @@ func valueAt(key []byte) Value {
 	return Value{Life: l, Tag: tag, Key: bytes.Clone(key), FormerValue: &metav1.FormerValue{}}
 }
 
+// endWindow releases a history entry whose trash window has ended, unless a freeze extends the window.
+func (t trash) endWindow(v Value) {
+	until := t.tx.trashFrozenUntil(v.Repository, v.GetEnded())
+	if until == 0 || !v.Claims() {
+		t.release(v, metav1.Release_RELEASE_WINDOW)
+		return
+	}
+	v.Until = until
+	t.tx.put(bytes.Clone(v.Key), v.FormerValue)
+	t.tx.putEmpty(dueKey(until, v.Key))
+}
+
 // release ends the claim of a history entry, if it has one.
 func (t trash) release(v Value, reason metav1.Release) {
 	if !hasClaim(v.FormerValue) {
@@ -294,14 +306,24 @@ func (t trash) endLife(repository string, row *metav1.Repository) {
 	}
 	former = cmp.Or(former, &metav1.FormerLife{Created: row.GetCreated(), Deleted: t.tx.stamp(), Policy: t.tx.rules.Policy().GetRevision()})
 	former.Until = t.tx.now() + Window(t.tx.system, repository, "")
-	t.tx.put(l.key(rangeLife, ""), former)
-	t.tx.putEmpty(dueKey(former.GetUntil(), l.key(rangeLife, "")))
+	t.putFormerLife(l, former)
+}
+
+func (t trash) putFormerLife(l Life, row *metav1.FormerLife) {
+	t.tx.put(l.key(rangeLife, ""), row)
+	t.tx.putEmpty(dueKey(row.GetUntil(), l.key(rangeLife, "")))
 }
 
 // purgeLife deletes a batch of a deleted repository's history once its trash is empty, and returns the work done.
 func (t trash) purgeLife(l Life) (work int) {
-	if row := t.tx.formerLife(l); row == nil || t.tx.now() < row.GetUntil() {
+	row := t.tx.formerLife(l)
+	if row == nil || t.tx.now() < row.GetUntil() {
 		return 0 // the repository was restored in the meantime
+	}
+	if until := t.tx.trashFrozenUntil(l.Repository, row.GetDeleted()); until != 0 {
+		row.Until = until
+		t.putFormerLife(l, row)
+		return 0
 	}
 	if t.tx.life(l.Repository) == l || t.tx.hasPrefix(l.key(rangeClaim, "")) {
 		t.tx.putEmpty(dueKey(t.tx.now()+units.Hour, l.key(rangeLife, "")))

@@ -167,6 +167,7 @@ func (t *txn) restoreManifest(l Life, d Digest) error {
 			return conflict(metav1.Noun_NOUN_MANIFEST, "manifest %s: was deleted while its index was being restored; try again", child)
 		}
 	}
+	t.copyUpstreamDenial(l.key(rangeUpstreamListing, d), inRepository(nil, rangeUpstreamListing, l.Repository, d))
 	return t.unpackManifest(l.Repository, d, held, nil, CopyOf(held.GetManifest()))
 }
 

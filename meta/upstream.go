@@ -9,6 +9,7 @@ import (
 
 // A pull-through cache records the upstream's complete tag and referrer lists, and the signature tags that the upstream
 // lacks, so that every node can repeat those responses during an outage. A row is deleted with its repository or manifest.
+// A manifest in the trash keeps the upstream's denial, in a row that has its life instead of the repository.
 
 const rangeUpstreamListing byte = 0xa8 // name repository, digest subject (none for the tag list) -> UpstreamListing
 
@@ -69,6 +70,13 @@ func (t *txn) recordUpstream(c *metav1.RecordUpstream) (*metav1.Result, error) {
 func (t *change) deleteUpstreamListing(repository string, subject Digest) {
 	if key := inRepository(nil, rangeUpstreamListing, repository, subject); t.system.GetVersion() >= version10 && t.has(key) {
 		t.del(key)
+	}
+}
+
+// copyUpstreamDenial copies the upstream's denial, if there is one, between the rows of a live manifest and of one in the trash.
+func (t *change) copyUpstreamDenial(from, to []byte) {
+	if denial := lookup[metav1.UpstreamListing](&t.rows, from).GetDenial(); denial != "" && t.system.GetVersion() >= version12 {
+		t.put(to, &metav1.UpstreamListing{Denial: denial})
 	}
 }
 

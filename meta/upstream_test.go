@@ -39,3 +39,19 @@ func TestUpstreamListingsExistOnlyWithTheirContent(t *testing.T) {
 		}
 	}
 }
+
+func TestAnUpstreamsDenialReturnsFromTheTrash(t *testing.T) {
+	s := newStoryRunner(t)
+	s.accept("init version=12\nterm n=1 keep=100h\nremote name=hub\nproxy repos=hub/** remote=hub\nput repo=hub/a digest=@m tags=v1 fetched")
+	s.accept(`record_upstream {repository: "hub/a" subject: %s denial: "revoked"}`, quoted(s.digest("@m").Bytes()))
+	s.accept("remove-proxy repos=hub/**\ndelete-repo repo=hub/a limit=10")
+	s.accept("restore-repo repo=hub/a\nrestore repo=hub/a tag=v1\nrestore-repo repo=hub/a done")
+	if s.view().Proxies().UpstreamDenial("hub/a", s.digest("@m")) == nil {
+		t.Error("the restored image is not denied")
+	}
+	s.accept("delete-repo repo=hub/a limit=10")
+	s.expireTrash()
+	if s.view().hasPrefix(prefixKey(nil, rangeUpstreamListing)) {
+		t.Error("the denial outlasts the trash")
+	}
+}

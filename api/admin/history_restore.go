@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"fmt"
@@ -318,8 +319,12 @@ func (l *lifeRestore) addValue(ctx context.Context, v callerView, value meta.Val
 		c.Replaces = now.String()
 	}
 	c.err = c.plan(v, value, l)
+	if c.err == nil {
+		c.err = l.checkUndo(v, value)
+		c.Unchanged = c.GetUnchanged() && c.err == nil
+	}
 	if c.err == nil && !c.GetUnchanged() {
-		c.err = l.checkIntended(v, value)
+		c.err = l.checkReusedName()
 	}
 	if merges && c.err == nil {
 		c.signatures, c.Replaces = d, ""
@@ -344,15 +349,30 @@ func (l *lifeRestore) warnIfOmitted(h meta.History, v meta.Value) {
 		"to restore them, run `pontoon repo restore %[1]s --to %[3]d`", l.Repository, v.Tag, l.deleted-1))
 }
 
-// checkIntended rejects the restores that a request must select explicitly: undoing a rollback, and merging two repositories.
-func (l *lifeRestore) checkIntended(v callerView, value meta.Value) error {
-	if l.GetMove() && l.GetTag() != "" && l.digest == "" && l.at == (meta.Point{}) {
-		current, _ := v.Tag(l.Repository, value.Tag) // nil if the tag is deleted
-		if d := meta.Digest(value.GetDigest()); current.GetRestored() && meta.Digest(current.GetDigest()) != d {
-			return meta.Refuse(metav1.Kind_KIND_CONFLICT, metav1.Noun_NOUN_TAG, "the tag was already rolled back: "+
-				"to undo that, run `pontoon tag restore %s:%s --overwrite --digest %s`", l.Repository, value.Tag, d)
-		}
+// checkUndo rejects a request to undo the last push of a tag, if last, the newest history entry, is not the image before that push.
+func (l *lifeRestore) checkUndo(v callerView, last meta.Value) error {
+	if !l.GetMove() || l.GetTag() == "" || l.digest != "" || l.at != (meta.Point{}) {
+		return nil
 	}
+	current, _ := v.Tag(l.Repository, last.Tag) // nil if the tag is deleted
+	values, _, err := v.History().Values(last.Life, last.Tag, nil, maxPageSize)
+	isCurrent := func(value meta.Value) bool { return bytes.Equal(value.GetDigest(), current.GetDigest()) }
+	other := slices.IndexFunc(values, func(value meta.Value) bool { return !isCurrent(value) })
+	// Replication copies a rollback as a push of an earlier image.
+	rolledBack := current.GetRestored() || (current.GetProvenance() != nil && slices.ContainsFunc(values, isCurrent))
+	reason := "the tag was already rolled back: to undo that"
+	switch {
+	case other < 0, other == 0 && !rolledBack:
+		return err
+	case other > 0:
+		reason = "the tag was deleted and has the same image again: to return to the image before it"
+	}
+	return meta.Refuse(metav1.Kind_KIND_CONFLICT, metav1.Noun_NOUN_TAG, "%s, run `pontoon tag restore %s:%s --overwrite --digest %s`",
+		reason, l.Repository, last.Tag, meta.Digest(values[other].GetDigest()))
+}
+
+// checkReusedName rejects a merge of two repositories, unless the request selects it explicitly.
+func (l *lifeRestore) checkReusedName() error {
 	if !l.merge {
 		return nil
 	}

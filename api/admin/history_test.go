@@ -60,6 +60,36 @@ func TestRestoreDoesNotOverwriteANewerPush(t *testing.T) {
 	f.want("dev", "Restore", tagA+"}", first.String(), "!refusal")
 }
 
+func TestUndoingAPushNeedsADigestIfTheTagHasItsImageAgain(t *testing.T) {
+	f := newTrashFixture(t)
+	good := f.put(t, app, "good", nil, "", "a")
+	f.remove(f.put(t, app, "bad", nil, "", "a"), "")
+	f.put(t, app, "bad", nil, "", "a")
+	f.want("dev", "Restore", tagA+",'move':true}", "has the same image again", "--digest "+good.String(), "!unchanged")
+	f.want("dev", "Restore", tagA+"}", "unchanged", "!refusal")
+	f.want("dev", "Restore", tagA+",'move':true,'digest':'"+good.String()+"'}", "replaces", "!refusal")
+}
+
+func TestAReplicatedRollbackIsNotUndone(t *testing.T) {
+	f := newTrashFixture(t)
+	replicate := func(image string) {
+		d := f.put(t, app, image, nil, "")
+		body := fmt.Appendf(nil, `{"schemaVersion":2,"annotations":{"salt":%q}}`, image)
+		_, err := f.ledger.Propose(t.Context(), &metav1.Command{
+			Envelope: &metav1.Envelope{Actor: &metav1.Actor{Name: "ada"}, Provenance: &metav1.Provenance{Time: 1}},
+			Kind: &metav1.Command_PutManifest{PutManifest: &metav1.PutManifest{
+				Repository: app, Digest: d.Bytes(), MediaType: meta.MediaTypeIndex, Body: body, Size: int64(len(body)), Tags: []string{"a"},
+			}},
+		})
+		f.must(err)
+	}
+	replicate("good")
+	replicate("bad")
+	f.want("dev", "Restore", tagA+",'move':true,'preview':true}", "!refusal")
+	replicate("good")
+	f.want("dev", "Restore", tagA+",'move':true}", "already rolled back")
+}
+
 func TestRestoreIncludesOnlySignaturesOfThatTime(t *testing.T) {
 	f := newTrashFixture(t)
 	index, _ := f.pushSigned("a", "amd64")

@@ -5,6 +5,9 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+
+	"github.com/pontoon-registry/pontoon/meta"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
 const (
@@ -26,6 +29,36 @@ func TestApplyShowsTheTagsThatRetentionWouldDelete(t *testing.T) {
 	f.want("lead", "ApplyObjects", "{'deletions':[{'kind':'OBJECT_KIND_RETENTION_RULE','name':'pay/releases'}]}", deletes)
 	f.want("lead", "ApplyObjects", objectsOf(dry+",", "{'name':'pay','retentionSchedule':{'schedule':'@daily'}}"), deletes)
 	f.want("lead", "ApplyObjects", objectsOf("", deleteAllObject), "!warnings")
+}
+
+func cacheObject(allow string) string {
+	return "{'name':'hub/**','cache':{'remote':'up','allow':['" + allow + "']}}"
+}
+
+func (f trashFixture) applyCache(allow string) {
+	f.t.Helper()
+	remote := &metav1.PutRemote{Remote: &metav1.Remote{Name: "up", Url: "https://up.example"}}
+	f.mustPropose(&metav1.Command{Kind: &metav1.Command_PutRemote{PutRemote: remote}})
+	f.want("root", "ApplyObjects", objectsOf("", cacheObject(allow)))
+}
+
+func TestApplyShowsHowACacheChangesPulls(t *testing.T) {
+	f := newTrashFixture(t)
+	f.applyCache("**")
+	body := []byte(`{"schemaVersion":2}`)
+	d, err := meta.ParseDigest(digestOf(body))
+	f.must(err)
+	_, err = f.ledger.Propose(t.Context(), &metav1.Command{
+		Envelope: &metav1.Envelope{Actor: meta.Fetcher()},
+		Kind: &metav1.Command_PutManifest{PutManifest: &metav1.PutManifest{
+			Repository: "hub/private", Digest: d.Bytes(), MediaType: meta.MediaTypeImage, Body: body, Size: int64(len(body)),
+			Tags: []string{"v1"},
+		}},
+	})
+	f.must(err)
+	f.want("root", "ApplyObjects", objectsOf(dry+","+pruning, keepAllObject), "!newly")
+	f.want("root", "ApplyObjects", objectsOf("", cacheObject("library/*")), "newly DENIED: 1 (hub/private:v1)")
+	f.want("root", "ApplyObjects", objectsOf(dry+","+pruning, keepAllObject), "newly allowed: 1 (hub/private:v1)")
 }
 
 func TestApplyWarnsOfAQuotaForAnUnknownProject(t *testing.T) {

@@ -3,6 +3,7 @@ package admin
 import (
 	"testing"
 
+	"github.com/pontoon-registry/pontoon/meta"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
@@ -16,6 +17,24 @@ func TestAPolicyWarnsOfAScannerWithUnknownCoverage(t *testing.T) {
 	} {
 		if got := coverageWarning(gate, []*metav1.Scanner{scanner}); (got != "") != want {
 			t.Errorf("%v: got %q", scanner, got)
+		}
+	}
+}
+
+func TestAPolicyWarnsOfACacheThatItDoesNotProtect(t *testing.T) {
+	f := newTrashFixture(t)
+	f.applyCache("**")
+	for _, denies := range []bool{false, true} {
+		rule := &metav1.Requirement{Name: "signed", Repositories: []string{"**"}, RefusePulls: denies}
+		err := f.ledger.View(t.Context(), meta.Read{}, func(v *meta.View) error {
+			warnings, _, err := policyWarnings(v, &metav1.VerdictPolicy{Requirements: []*metav1.Requirement{rule}})
+			if (len(warnings) == 0) != denies {
+				t.Errorf("%v: got %q", rule, warnings)
+			}
+			return err
+		})
+		if err != nil {
+			t.Fatal(err)
 		}
 	}
 }

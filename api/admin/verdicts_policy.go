@@ -139,6 +139,13 @@ func policyWarnings(v *meta.View, p *metav1.VerdictPolicy) (out []string, ineffe
 			out = append(out, text)
 		}
 	}
+	for _, r := range p.GetRequirements() {
+		i := slices.IndexFunc(caches, func(c *metav1.Proxy) bool { return ruleOverlaps(r, c.GetRepositories()) })
+		if i >= 0 && !r.GetRefusePulls() {
+			out = append(out, fmt.Sprintf("signature policy %s only warns in the pull-through cache %s, where only pulls are checked. "+
+				"Add 'pulls: deny' to enforce it", r.GetName(), caches[i].GetRepositories()))
+		}
+	}
 	for _, r := range verdictRules(p) {
 		for _, pattern := range r.GetRepositories() {
 			switch exists, readErr := v.Matches(pattern); {
@@ -166,7 +173,7 @@ func policyWarnings(v *meta.View, p *metav1.VerdictPolicy) (out []string, ineffe
 
 // failOpenWarning returns a warning if a gate lets unscanned images pass, and otherwise "".
 func failOpenWarning(g *metav1.Gate, caches []*metav1.Proxy) string {
-	inCache := slices.ContainsFunc(caches, func(c *metav1.Proxy) bool { return gateOverlaps(g, c.GetRepositories()) })
+	inCache := slices.ContainsFunc(caches, func(c *metav1.Proxy) bool { return ruleOverlaps(g, c.GetRepositories()) })
 	switch {
 	case !g.GetDenyUnscanned():
 		return fmt.Sprintf("vulnerability policy %s fails open: an image passes if its scan failed or no scanner is available, "+
@@ -178,16 +185,16 @@ func failOpenWarning(g *metav1.Gate, caches []*metav1.Proxy) string {
 	return ""
 }
 
-func gateOverlaps(g *metav1.Gate, pattern string) bool {
-	return policy.Covers(g.GetRepositories(), pattern) ||
-		slices.ContainsFunc(g.GetRepositories(), func(own string) bool { return policy.Covers([]string{pattern}, own) })
+func ruleOverlaps(r verdictRule, pattern string) bool {
+	return policy.Covers(r.GetRepositories(), pattern) ||
+		slices.ContainsFunc(r.GetRepositories(), func(own string) bool { return policy.Covers([]string{pattern}, own) })
 }
 
 // coverageWarning returns a warning if a scanner of a gate's repositories cannot report unsupported images, and otherwise "".
 func coverageWarning(g *metav1.Gate, scanners []*metav1.Scanner) string {
 	for _, s := range scanners {
 		applies := len(s.GetRepositories()) == 0 ||
-			slices.ContainsFunc(s.GetRepositories(), func(pattern string) bool { return gateOverlaps(g, pattern) })
+			slices.ContainsFunc(s.GetRepositories(), func(pattern string) bool { return ruleOverlaps(g, pattern) })
 		if applies && s.GetProgram() != "" && !meta.AssessesSystems(s.GetProgram()) {
 			return fmt.Sprintf("vulnerability policy %s counts images with an unsupported operating system as scanned, "+
 				"because scanner %s does not report its coverage. Only the Trivy program does", g.GetName(), s.GetName())

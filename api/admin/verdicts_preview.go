@@ -123,6 +123,11 @@ func (v callerView) mayPreview(patterns []string, name string) bool {
 	return policy.Covers(patterns, name) && (v.rights.Allows(policy.Review, name) || v.rights.Allows(policy.Administer, name))
 }
 
+func mayDenyPulls(v *meta.View, repository string) bool {
+	isCached, _ := v.Proxies().Covers(repository) // the View retains a storage error
+	return isCached || v.HasVerdictRules(repository)
+}
+
 // compareSet calls view for each page, so that no View has to be held for long or while the blob store is read.
 func (p *pullPreview) compareSet(ctx context.Context, set meta.ImageSet, patterns, except []string) (err error) {
 	var at meta.TagCursor
@@ -133,7 +138,7 @@ func (p *pullPreview) compareSet(ctx context.Context, set meta.ImageSet, pattern
 		err = p.viewBoth(nil, func(before callerView, after *meta.View) (err error) {
 			include := func(name string) bool {
 				return before.mayPreview(patterns, name) && !policy.Covers(except, name) &&
-					(before.HasVerdictRules(name) || after.HasVerdictRules(cmp.Or(p.rename.GetRepository(), name)))
+					(mayDenyPulls(before.View, name) || mayDenyPulls(after, cmp.Or(p.rename.GetRepository(), name)))
 			}
 			done, err = before.WalkImages(&at, set, p.prefix, include, maxPageSize, func(image meta.Image) error {
 				outcome, readErr := after.PreviewPull(image, p.rename, p.now)

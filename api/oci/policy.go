@@ -76,14 +76,12 @@ func (c *call) enforcePolicy(info *manifestInfo) (err error) {
 	return err
 }
 
-// policyDenial returns the policy's error unless the request is exempt. Builders send HEAD before they push, and signers
-// GET the image that they sign. Nobody pushes to a pull-through cache, so a rule that fails closed exempts no client
-// there.
+// policyDenial returns the policy's error unless the request is exempt. Builders send HEAD before they push.
 func (c *call) policyDenial(p meta.Pull) error {
-	if p.Refusal == nil || c.r.Method != http.MethodGet || (c.mayPush() && (c.proxied == nil || !p.FailClosed)) {
+	if p.Refusal == nil || c.r.Method != http.MethodGet {
 		return nil
 	}
-	return p.Refusal
+	return p.Denial(c.mayPush())
 }
 
 // warnIfUnscanned warns a pusher that a vulnerability rule let the image pass without a scan. The local state already

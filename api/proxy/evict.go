@@ -69,7 +69,8 @@ func (p *Proxy) evict(ctx context.Context, states map[string]*evictionState) err
 		}
 		s := &evictionScan{Proxy: p, proxy: proxy, refs: map[meta.Digest]int{}, probed: map[string]bool{}}
 		s.withdrawn = maps.Collect(maps.All(e.withdrawn))
-		maps.DeleteFunc(s.withdrawn, func(_ string, checked time.Time) bool { return time.Since(checked) > time.Duration(proxy.GetKeep()) })
+		recheck := max(time.Duration(proxy.GetKeep()), rescanInterval)
+		maps.DeleteFunc(s.withdrawn, func(_ string, checked time.Time) bool { return time.Since(checked) > recheck })
 		e.withdrawn = s.withdrawn
 		scanErr := s.read(ctx)
 		e.notBefore = time.Now().Add(scanPauseFactor * time.Since(started))
@@ -168,18 +169,17 @@ func (s *evictionScan) evict(ctx context.Context) (time.Time, error) {
 		idle := time.Duration(s.now - img.Used)
 		left := keep - time.Duration(s.now-max(img.Used, img.Unsure))
 		expired, oversize := keep > 0 && left <= 0, s.proxy.GetSize() > 0 && s.bytes > s.proxy.GetSize()
-		if expired && !img.Kept && s.mayBeLastCopy(ctx, img) {
-			expired, next = false, min(next, rescanInterval)
-		}
+		displaced := oversize && idle >= minIdleTime
 		switch {
-		case !img.Kept && ((expired && s.upstreamWorks(ctx, img)) || (oversize && idle >= minIdleTime)):
+		case !expired && !oversize:
+		case img.Kept, !expired && !displaced, s.mayBeLastCopy(ctx, img):
+			next = min(next, rescanInterval)
+		case displaced || s.upstreamWorks(ctx, img):
 			if err := s.remove(ctx, img); err != nil {
 				return started, err
 			}
-		case expired && !img.Kept:
+		default:
 			next = min(next, probeInterval)
-		case expired || oversize:
-			next = min(next, rescanInterval)
 		}
 		if left > 0 {
 			next = min(next, left)

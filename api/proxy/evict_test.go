@@ -230,3 +230,16 @@ func TestACacheThatKeepsRemovedTagsDoesNotEvictThem(t *testing.T) {
 		w.equal("cached", fmt.Sprint(w.has(offered.Descriptor), w.has(removed.Descriptor)), "false true")
 	})
 }
+
+func TestTheSizeLimitDoesNotEvictARemovedTagThatIsKept(t *testing.T) {
+	run(t, func(w *testCluster) {
+		w.must(w.setProxy(func(p *metav1.Proxy) { p.Size, p.KeepRemovedTags = 1, true }))
+		offered, removed, n := w.up.AddImage("app", "v1", []byte("1")), w.up.AddImage("app", "v2", []byte("2")), w.nodes[0]
+		n.lead()
+		n.pull("v1", offered)
+		n.pull("v2", removed)
+		w.up.Remove("app", "v2")
+		time.Sleep(time.Hour)
+		w.equal("cached", fmt.Sprint(w.has(offered.Descriptor), w.has(removed.Descriptor)), "false true")
+	})
+}

@@ -149,6 +149,13 @@ func setCache(s *Site, p *Prediction, op Op) {
 		return
 	}
 	s.checkRemote(p, op.User, op.Name)
+	for _, kind := range []string{"/set-signature-rule", "/set-vulnerability-rule"} {
+		rule, exists := s.Policies[kind]
+		bypassed := exists && !rule.RefusePulls && !rule.AllowPushes && (rule.Repos == "**" || projectOf(rule.Repos) == op.Project)
+		if bypassed && (old == nil || old.Remote != op.Name) && !s.can(op.User, "administer", "**") {
+			p.Refuse(OperatorSettings, Refused)
+		}
+	}
 	if len(s.pushedRepos(op.Project)) > 0 {
 		p.Refuse(CacheUnmixed, Refused)
 	}

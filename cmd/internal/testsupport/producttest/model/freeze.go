@@ -58,7 +58,26 @@ func (s *Site) checkNotFrozen(p *Prediction, repo, image string) {
 func freeze(s *Site, p *Prediction, op Op) {
 	s.authorizeCall(p, op.User, "administer", op.Repo)
 	scope := s.scope(op.User, op.Repo)
-	p.Commit = func(Result) { s.Freezes[op.Repo+" "+scope] = Freeze{op.Repo, scope, s.expiry(op)} }
+	p.Commit = func(Result) {
+		s.Freezes[op.Repo+" "+scope] = Freeze{op.Repo, scope, s.expiry(op)}
+		s.FrozenAt[op.Repo] = s.world.Now
+	}
+}
+
+// extendFrozenTrash keeps the trash from before a freeze for another day, which is longer than any run.
+func (s *Site) extendFrozenTrash() {
+	for pattern, at := range s.FrozenAt {
+		for _, r := range s.allLives(pattern) {
+			if r.Ended <= at && s.passed(r.Until) {
+				r.Until += 24 * time.Hour
+			}
+			for i, f := range r.History {
+				if f.Held && f.Ended <= at && s.passed(f.Until) {
+					r.History[i].Until += 24 * time.Hour
+				}
+			}
+		}
+	}
 }
 
 // unfreeze ends the freeze of Repo that has the user's scope, or else those with narrower scopes.

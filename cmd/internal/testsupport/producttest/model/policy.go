@@ -105,9 +105,9 @@ func (s *Site) evaluateForPull(rule PolicyRule, repo, image string, manifests []
 	case !s.signed(rule.Key, image, manifests, repo):
 		return unmet
 	case s.delaysVerifications():
-		return undecided
+		return max(undecided, s.deletedIndexResult(image, manifests, repo))
 	}
-	return met
+	return s.deletedIndexResult(image, manifests, repo)
 }
 
 func (p *Prediction) require(c compliance, promise Invariant) {
@@ -153,6 +153,11 @@ func checkPoliciesOnTag(s *Site, p *Prediction, w Write) {
 	}
 }
 
+// exemptFromPolicies reports whether the user of a pull can push to its repository.
+func (s *Site) exemptFromPolicies(op Op) bool {
+	return s.can(op.User, "push", op.Repo) && !s.isCache(op.Repo)
+}
+
 // checkPoliciesOnPull checks each manifest that a pull requests, if the repository has the content r.
 func (s *Site) checkPoliciesOnPull(p *Prediction, op Op, r *Repo, image string) {
 	if Images[image].Subject != "" {
@@ -165,8 +170,7 @@ func (s *Site) checkPoliciesOnPull(p *Prediction, op Op, r *Repo, image string) 
 		}
 	}
 	for _, rule := range s.policyRules(op.Repo, tags...) {
-		blocksPushers := rule.DenyUnscanned && s.cacheOf(op.Repo) != nil
-		if rule.RefusePulls && (blocksPushers || !s.can(op.User, "push", op.Repo)) {
+		if rule.RefusePulls && !s.exemptFromPolicies(op) {
 			if op.Mode == "manifest" && len(Images[image].Children) > 0 {
 				rule.DenyUnscanned = false // an unscanned platform need only block its own pull
 			}

@@ -125,15 +125,32 @@ func (s *Site) signed(key, image string, manifests []string, repos ...string) bo
 	})
 }
 
+// deletedIndexResult returns whether a platform without an index passes the revocations of its deleted indexes. The model is certain
+// only while such an index is in the trash.
+func (s *Site) deletedIndexResult(image string, manifests []string, repos ...string) (c compliance) {
+	for _, index := range keys(Images) {
+		switch {
+		case !slices.Contains(Images[index].Children, image):
+		case slices.Contains(manifests, index), len(repos) > 1 && s.repo(repos[1]).Manifests[index]:
+			return met
+		case !s.revoked([]string{index}, repos...):
+		case slices.Contains(s.repo(repos[0]).trashed(), index):
+			c = unmet
+		default:
+			c = max(c, undecided)
+		}
+	}
+	return c
+}
+
 // signedForWrite evaluates a signature rule for a write, after which the repository has the given manifests.
 func (s *Site) signedForWrite(key string, w Write, manifests []string) compliance {
 	switch {
 	case !s.signed(key, w.Image, manifests, w.Repo, w.From), s.revoked(Images[w.Image].Children, w.Repo, w.From):
 		return unmet
-	case s.signed(key, w.Image, keys(s.repo(w.Repo).Manifests), w.Repo, w.From):
-		return met
-	case w.From != "" && slices.Contains(w.With, key+"-"+w.Image):
-		return met
+	case s.signed(key, w.Image, keys(s.repo(w.Repo).Manifests), w.Repo, w.From),
+		w.From != "" && slices.Contains(w.With, key+"-"+w.Image):
+		return s.deletedIndexResult(w.Image, manifests, w.Repo, w.From)
 	}
 	return undecided // content that arrives together with its tag has not been verified
 }
@@ -154,13 +171,13 @@ func (s *Site) revocationOf(key string, w Write) compliance {
 // checkFormerTagsOnPull applies the signature rules of the former tags of a revoked image and its indexes.
 func (s *Site) checkFormerTagsOnPull(p *Prediction, op Op, r *Repo, image string) {
 	for _, f := range r.History {
-		if f.Tag == "" || !slices.Contains(append(r.parents(image), image), f.Image) {
+		if f.Tag == "" || !slices.Contains(withChildren(f.Image), image) {
 			continue
 		}
 		for _, rule := range s.policyRules(op.Repo, f.Tag) {
-			if rule.Key != "" && rule.RefusePulls && !s.can(op.User, "push", op.Repo) {
+			if rule.Key != "" && rule.RefusePulls && !s.exemptFromPolicies(op) {
 				revoked := s.revocationOf(rule.Key, Write{Repo: op.Repo, Image: image})
-				if !s.revoked([]string{image}, op.Repo) {
+				if !s.revoked([]string{image}, op.Repo) || (f.Image != image && !r.Manifests[f.Image]) {
 					revoked = min(revoked, undecided)
 				}
 				p.require(min(revoked, s.evaluateForPull(rule, op.Repo, image, keys(r.Manifests))), PolicyOnPull)

@@ -40,8 +40,8 @@ func promote(s *Site, p *Prediction, op Op) {
 		p.Refuse(Absent, NotFound, Refused)
 		return
 	}
-	if !s.can(op.User, "push", op.From) {
-		s.checkPoliciesOnPull(p, Op{User: op.User, Repo: op.From}, source, image)
+	if pull := (Op{User: op.User, Repo: op.From}); !s.exemptFromPolicies(pull) {
+		s.checkPoliciesOnPull(p, pull, source, image)
 	}
 	w := Write{
 		Via: "promotion", User: op.User, From: op.From, Repo: op.Repo, Tag: op.Tag, Image: image,

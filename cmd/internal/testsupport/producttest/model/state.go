@@ -14,7 +14,8 @@ type Content struct {
 	Repos     map[string]*Repo
 	Deleted   map[string][]*Repo // deleted repositories, oldest first
 	Freezes   map[string]Freeze
-	Quotas    map[string]Quota // by project, or *
+	FrozenAt  map[string]time.Duration // by pattern: the start of its last freeze
+	Quotas    map[string]Quota         // by project, or *
 	Retention map[string]RetentionRule
 	Caches    map[string]*Cache  // by project
 	Mirrors   map[string]*Mirror // by project
@@ -32,7 +33,7 @@ func newContent() Content {
 	return Content{
 		Webhooks: map[string]*Webhook{}, Remotes: map[string]*SpareRemote{}, Findings: maps.Clone(Severities),
 		Repos: map[string]*Repo{}, Deleted: map[string][]*Repo{}, Freezes: map[string]Freeze{},
-		Quotas: map[string]Quota{}, Retention: map[string]RetentionRule{},
+		FrozenAt: map[string]time.Duration{}, Quotas: map[string]Quota{}, Retention: map[string]RetentionRule{},
 		Caches: map[string]*Cache{}, Mirrors: map[string]*Mirror{}, Scanned: map[string]bool{}, ScanMayFail: map[string]bool{},
 		Aliases: map[string]string{}, Inherited: map[string]string{}, Brought: map[string]Protection{}, LastNames: map[string]string{},
 	}

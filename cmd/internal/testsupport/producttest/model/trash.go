@@ -53,6 +53,7 @@ func trashFeature() Feature {
 		},
 		Probes: func(*Site) []Op { return forEachRepo("list-trash") },
 		Settle: func(s *Site) {
+			s.extendFrozenTrash()
 			for repo, deleted := range s.Deleted {
 				s.Deleted[repo] = filter(deleted, func(r *Repo) bool { return !s.passed(r.Until) })
 			}

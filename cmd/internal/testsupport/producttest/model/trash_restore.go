@@ -93,6 +93,12 @@ func restoreTag(s *Site, p *Prediction, op Op) {
 		p.Refuse(NewerPush, Refused, NotFound) // a repeated rollback does not undo itself
 		return
 	}
+	isUndo := len(values) > 0 && op.Image == "" && op.Mode == "overwrite"
+	isOther := func(f Former) bool { return f.Tag == op.Tag && f.Image != values[0].Image }
+	if isUndo && s.repo(op.Repo).Tags[op.Tag].Image == values[0].Image && slices.ContainsFunc(from.History, isOther) {
+		p.Refuse(NewerPush, Refused, NotFound) // the push cannot be undone without a digest
+		return
+	}
 	s.restoreValues(p, op, from, values)
 }
 
