@@ -142,6 +142,14 @@ func (r *Replica) explainOwnMarker(ctx context.Context, cluster string) error {
 // marker, and deletes the marker of a primary store from the cluster's own replica.
 // It takes the replica from the cluster's predecessor, or back from a restored copy, but from no other cluster.
 func (r *Replica) Claim(ctx context.Context) error {
+	err := r.tryClaim(ctx)
+	if errors.Is(err, blobs.ErrExists) || errors.Is(err, blobs.ErrChanged) { // The leader's job may have written the marker first.
+		return r.tryClaim(ctx)
+	}
+	return err
+}
+
+func (r *Replica) tryClaim(ctx context.Context) error {
 	t, err := r.newCommandTerm(ctx)
 	if err != nil {
 		return err

@@ -111,6 +111,17 @@ func TestClaimDoesNotTakeAnotherClustersStore(t *testing.T) {
 	})
 }
 
+func TestClaimSucceedsIfTheLeaderWritesTheMarkerFirst(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *testCluster) {
+		c.lead()
+		c.stop()
+		cfg := c.node.cfg
+		cfg.Replica = newTestStore().adapter()
+		cfg.NotNewer = New(cfg).Claim // It runs between the read and the write of the marker.
+		check(t, New(cfg).Claim(t.Context()))
+	})
+}
+
 func TestClaimRepairsTwoPrimaryStores(t *testing.T) {
 	withSwap(t, func(t *testing.T, f *swapFixture) {
 		check(t, owner.MarkIn(f.replica, discard).Claim(t.Context(), "c0", "e0"))
