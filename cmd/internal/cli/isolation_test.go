@@ -37,7 +37,7 @@ func TestProjectsAreIsolated(t *testing.T) {
 	g.checkTablesAreComplete(calls)
 	g.fill(g.shop)
 	g.do(clusterAdmin, "SetVerdictPolicy", `{'policy':{'gates':[{'name':'till-gate','repositories':['shop/app'],'tags':['v1'],'severity':'SEVERITY_HIGH'},
-		{'name':'vault-gate','repositories':['bank/**'],'tags':['release'],'severity':'SEVERITY_HIGH'}]}}`)
+		{'name':'vault-gate','repositories':['bank/app'],'tags':['release'],'severity':'SEVERITY_HIGH'}]}}`)
 	reads := slices.Concat(calls["auditorReads"], calls["adminReads"])
 	alone := g.statistics(g.shop, reads)
 	harborAlone := g.harborResponses()
