@@ -132,7 +132,8 @@ func hasEnded(entry *goldap.Entry) bool {
 	value, now := entry.GetEqualFoldAttributeValue, time.Now().Unix()
 	ticks, _ := strconv.ParseInt(value("accountExpires"), 10, 64) // 0 means never
 	return value("pwdAccountLockedTime") == permanentLock || strings.EqualFold(value("nsAccountLock"), "true") ||
-		(ticks > 0 && ticks/ticksPerSecond-secondsBefore1970 < now) || isPast(value("pwdEndTime")) || isPast(value("krbPrincipalExpiration"))
+		(ticks > 0 && ticks/ticksPerSecond-secondsBefore1970 < now) ||
+		isPast(value("pwdEndTime")) || isPast(value("krbPrincipalExpiration"))
 }
 
 // isPast reports whether a Generalized Time (RFC 4517, 3.3.13) has passed. Its minutes and seconds are optional.
