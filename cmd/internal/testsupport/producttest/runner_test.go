@@ -24,7 +24,7 @@ import (
 const (
 	// fixedSeeds take several minutes of CPU time. README.md explains how to choose them.
 	fixedSeeds = "1,2,5,10,14,16,17,18,22,23,28,30,31,35,42,51,52,55,64,65,210,10028,10032,10098,10232,20008,20024,20406,20475,20030," +
-		"30151,30443,40053,40278,40410,60057,60170,60202,70014,70016,70046,70052,70069,80022,80274,80719,80727,80862,90003"
+		"20259,30151,30443,40053,40278,40410,60057,60170,60202,70014,70016,70046,70052,70069,80022,80274,80719,80727,80862,90003"
 	stepsPerSeed = 120
 	// coverageSeeds is the number of new seeds from which a search must meet the coverage checks, as the fixed seeds do.
 	coverageSeeds    = 1000
