@@ -264,6 +264,10 @@ mistakes: build $(if $(filter s3,$(STORE)),install-test) ## apply a batch of pai
 stores: install-test build ## repeat the end-to-end tests on each store of chaos/internal/stores (STORES=regexp selects rows)
 	run=$$(.ci/marked stores chaos/soak/drill); $(E2E) -timeout 3h -parallel 1 ./chaos/soak/drill -run "$$run"
 
+test-bucket: build ## test storage, garbage collection and a restore under new prefixes of your own bucket (CONFIG=a node's configuration file)
+	@[ -f "$(CONFIG)" ] || { echo "set CONFIG to a configuration file with the section storage"; exit 2; }
+	@BUCKET_CONFIG='$(abspath $(CONFIG))' .ci/bucket $(BIN)/test-bucket.log '$(VERSION)'
+
 real-stores: install-test ## test storage on Swift and Ceph RGW (Debian packages) and SeaweedFS (SEAWEEDFS_DIR); a failure says what to install
 	run=$$(.ci/marked real-stores blobs/s3 cmd/internal/storage); go test -count=1 -p 1 -timeout 2h ./blobs/s3 ./cmd/internal/storage -run "$$run" -real-stores
 	@$(MAKE) stores STORES='swift|ceph-rgw|seaweedfs-.*'

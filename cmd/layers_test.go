@@ -147,7 +147,7 @@ var allowedImports = map[string][]string{
 	"blobs/s3":                           {"blobs", "blobs/internal/objstore"},
 	"blobs/azure":                        {"blobs", "blobs/internal/objstore", "blobs/s3"},
 	"cmd/internal/objectfile":            {"api/redact", "blobs/pemfile", "cmd/config", "cmd/internal/accessfile", "cmd/retentionfile", "cmd/verb", "cmd/verdictfile", "cmd/yamlfile", "meta/policy", "meta/retention", "meta/units", "proto/*"},
-	"chaos/internal/stores":              {"chaos/*", "blobs", "blobs/*"},
+	"chaos/internal/stores":              {"chaos/*", "blobs", "blobs/*", "cmd/config"},
 	"deploy/terraform":                   {"blobs/pemfile", "cmd/remote", "meta/policy", "meta/units", "proto/*"},
 	"api/internal/uploadid":              {"meta", "meta/policy"},
 	"meta/healthtest":                    {"meta", "meta/metatest"},

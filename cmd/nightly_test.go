@@ -22,6 +22,7 @@ var notNightly = map[string]string{
 	"e2e-compose":    "it needs cgroup v1, which GitHub's runners lack",
 	"e2e-kubernetes": "it needs cgroup v1, which GitHub's runners lack",
 	"installs":       "it boots hosts with systemd, which has not been tried in a job's container",
+	"test-bucket":    "it needs the user's own bucket",
 	"real-stores":    "its servers are installed by hand",
 }
 

@@ -44,12 +44,14 @@ type Fixture struct {
 	Multipart bool
 	// KeepsParts is true if the store can neither list nor abort multipart uploads, because the service discards their parts.
 	KeepsParts bool
+	// MayHideUploads is true if the service may list no multipart uploads under a prefix, like MinIO.
+	MayHideUploads bool
 	// ListsByDirectory is true if the server lists names in the order of a directory walk. That is also the order of the names
 	// that Pontoon uses, in which no directory's name is the beginning of its sibling's.
 	ListsByDirectory bool
 	// Racers is the number of concurrent writes to one object. Default: 16.
 	Racers int
-	// Damage changes one byte of a stored object, bypassing the store.
+	// Damage changes one byte of a stored object, bypassing the store. If it is nil, the tests that need it do not run.
 	Damage func(t *testing.T, key string)
 	// Heap limits heap growth, in bytes, while Stream bytes are transferred. Live data may use half of it, because the
 	// garbage collector lets the heap double. A Heap of 0 marks an in-memory store, and a Stream of 0 skips the memory
@@ -66,6 +68,16 @@ func Run(t *testing.T, fixture func(t *testing.T) Fixture) {
 			c.run(t, fixture(t))
 		})
 	}
+}
+
+const cannotDamage = "objects of this store are not damaged on purpose"
+
+// notRun returns omit. If that is true, it logs why the test does not run.
+func notRun(t *testing.T, omit bool, reason string) bool {
+	if omit {
+		t.Logf("NOT RUN: %s: %s", t.Name(), reason)
+	}
+	return omit
 }
 
 var cases = []struct {

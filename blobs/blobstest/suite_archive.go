@@ -16,7 +16,7 @@ import (
 )
 
 func testArchive(t *testing.T, f Fixture) {
-	if f.Archives == nil {
+	if notRun(t, f.Archives == nil, "the store has no archive with conditional writes") {
 		return
 	}
 	ctx := testContext(t)
@@ -69,7 +69,7 @@ func testArchive(t *testing.T, f Fixture) {
 }
 
 func testArchiveOrder(t *testing.T, f Fixture) {
-	if f.Archives == nil {
+	if notRun(t, f.Archives == nil, "the store has no archive with conditional writes") {
 		return
 	}
 	ctx := testContext(t)
@@ -120,7 +120,7 @@ func testArchiveOrder(t *testing.T, f Fixture) {
 }
 
 func testArchiveRace(t *testing.T, f Fixture) {
-	if f.Archives == nil {
+	if notRun(t, f.Archives == nil, "the store has no archive with conditional writes") {
 		return
 	}
 	ctx := testContext(t)

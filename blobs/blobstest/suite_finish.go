@@ -26,6 +26,9 @@ func testWrongETag(t *testing.T, f Fixture) {
 }
 
 func testDamagedTail(t *testing.T, f Fixture) {
+	if notRun(t, f.Damage == nil, cannotDamage) {
+		return
+	}
 	ctx := testContext(t)
 	for _, size := range []int64{1000, f.Part + 1000} {
 		l := NewLedger()

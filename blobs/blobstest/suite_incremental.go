@@ -94,7 +94,7 @@ func testIncrementalPausedWriter(t *testing.T, f Fixture) {
 
 // testDamagedKeptPiece damages a piece that later attempts do not read until it becomes part of the layer.
 func testDamagedKeptPiece(t *testing.T, f Fixture) {
-	if !f.Multipart {
+	if !f.Multipart || notRun(t, f.Damage == nil, cannotDamage) {
 		return
 	}
 	ctx, l, chunk := testContext(t), newIncrementalLedger(), Bytes(f.Part/4)

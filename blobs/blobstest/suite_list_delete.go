@@ -119,6 +119,9 @@ func testListMultiparts(t *testing.T, f Fixture) {
 		}
 		return
 	}
+	if notRun(t, f.MayHideUploads && len(open) == 0, "the service does not list incomplete uploads, so it must delete them itself") {
+		return
+	}
 	if len(open) != 1 || open[0].Key != l.Progress.MultipartKey || open[0].ID != l.Progress.MultipartID {
 		t.Errorf("ListMultiparts = %+v, want %s %s", open, l.Progress.MultipartKey, l.Progress.MultipartID)
 	}

@@ -11,7 +11,7 @@ import (
 
 // testMemory streams a large layer through the store and checks that the heap does not grow with it (BLOB-1).
 func testMemory(t *testing.T, f Fixture) {
-	if f.Stream == 0 {
+	if notRun(t, f.Stream == 0, "memory is not measured for this store") {
 		return
 	}
 	defer debug.SetGCPercent(debug.SetGCPercent(100)) // Fixture.Heap assumes the default

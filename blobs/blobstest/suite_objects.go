@@ -13,7 +13,7 @@ import (
 )
 
 func testObjects(t *testing.T, f Fixture) {
-	if f.Objects == nil {
+	if notRun(t, f.Objects == nil, "the store has no conditional writes") {
 		return
 	}
 	ctx := testContext(t)
@@ -62,7 +62,7 @@ func testObjects(t *testing.T, f Fixture) {
 }
 
 func testObjectsRace(t *testing.T, f Fixture) {
-	if f.Objects == nil {
+	if notRun(t, f.Objects == nil, "the store has no conditional writes") {
 		return
 	}
 	ctx := testContext(t)

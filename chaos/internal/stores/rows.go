@@ -23,6 +23,7 @@ var rows = append([]row{
 	{"cos", inSoak, inDialect("cos", true)},
 	{"b2", inCI, inDialect("b2", false)},
 	{"garage", inSoak, inDialect("garage", false)},
+	{"own", onRequest, onOwnBucket},
 }, realServers()...)
 
 func onAzure(t *testing.T, server blobstest.AzureServer) *Store {

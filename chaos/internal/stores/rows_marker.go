@@ -24,12 +24,14 @@ func realServers() (all []row) {
 
 func onS3Service(t *testing.T, server blobstest.S3Server, keepsMarker bool) *Store {
 	s := onS3(t, server)
-	withLocation := func() string {
-		return s.section + "  marker:\n    filesystem: {shared: true, rootdirectory: " + filepath.Join(t.TempDir(), "marker") + "}\n"
-	}
-	s.Misconfigured = []string{withLocation()}
+	s.Misconfigured = []string{s.section + markerSection(t)}
 	if !keepsMarker {
-		s.Misconfigured, s.section = append(s.Misconfigured, s.section), withLocation()
+		s.Misconfigured, s.section = append(s.Misconfigured, s.section), s.section+markerSection(t)
 	}
 	return s
+}
+
+// markerSection returns the block under "storage:" for a marker location in a new directory.
+func markerSection(t *testing.T) string {
+	return "  marker:\n    filesystem: {shared: true, rootdirectory: " + filepath.Join(t.TempDir(), "marker") + "}\n"
 }

@@ -37,7 +37,7 @@ type tier int
 const (
 	inCI tier = iota
 	inSoak
-	// onRequest is for servers that .ci/install does not install.
+	// onRequest is for servers that .ci/install does not install, and for the user's own bucket.
 	onRequest
 )
 

@@ -20,6 +20,7 @@ import (
 
 //test:stores
 //test:stores-ci
+//test:bucket
 func TestEveryStoreCollectsGarbageUnderLoad(t *testing.T) {
 	t.Parallel()
 	stores.Each(t, func(t *testing.T, s *stores.Store) {
@@ -30,6 +31,7 @@ func TestEveryStoreCollectsGarbageUnderLoad(t *testing.T) {
 
 //test:stores
 //test:stores-ci
+//test:bucket
 func TestEveryStoreRestoresALostCluster(t *testing.T) {
 	t.Parallel()
 	stores.Each(t, func(t *testing.T, s *stores.Store) {
