@@ -230,9 +230,11 @@ type PackageCoverage struct {
 	// The images with a package that would match if it had the requested Maven group or distribution, or that has a similar name.
 	OtherGroup int64 `protobuf:"varint,8,opt,name=other_group,json=otherGroup,proto3" json:"other_group,omitempty"`
 	// True if the name was read as the words of one name, but may be several names, or include a version.
-	Ambiguous     bool `protobuf:"varint,9,opt,name=ambiguous,proto3" json:"ambiguous,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Ambiguous bool `protobuf:"varint,9,opt,name=ambiguous,proto3" json:"ambiguous,omitempty"`
+	// The images whose best list is Trivy's, which omits most programs that no package manager installed. They do not count as partial.
+	WithoutPrograms int64 `protobuf:"varint,10,opt,name=without_programs,json=withoutPrograms,proto3" json:"without_programs,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *PackageCoverage) Reset() {
@@ -326,6 +328,13 @@ func (x *PackageCoverage) GetAmbiguous() bool {
 		return x.Ambiguous
 	}
 	return false
+}
+
+func (x *PackageCoverage) GetWithoutPrograms() int64 {
+	if x != nil {
+		return x.WithoutPrograms
+	}
+	return 0
 }
 
 // PackageImage is a single-platform image in a repository, with the packages that match a search.
@@ -851,7 +860,7 @@ const file_pontoon_admin_v1_package_proto_rawDesc = "" +
 	"\x16SearchPackagesResponse\x126\n" +
 	"\x06images\x18\x01 \x03(\v2\x1e.pontoon.admin.v1.PackageImageR\x06images\x12&\n" +
 	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\x12=\n" +
-	"\bcoverage\x18\x03 \x01(\v2!.pontoon.admin.v1.PackageCoverageR\bcoverage\"\x95\x02\n" +
+	"\bcoverage\x18\x03 \x01(\v2!.pontoon.admin.v1.PackageCoverageR\bcoverage\"\xc0\x02\n" +
 	"\x0fPackageCoverage\x12\x16\n" +
 	"\x06images\x18\x01 \x01(\x03R\x06images\x12\x1a\n" +
 	"\bunlisted\x18\x02 \x01(\x03R\bunlisted\x12\x18\n" +
@@ -862,7 +871,9 @@ const file_pontoon_admin_v1_package_proto_rawDesc = "" +
 	"\x0funknown_version\x18\a \x01(\x03R\x0eunknownVersion\x12\x1f\n" +
 	"\vother_group\x18\b \x01(\x03R\n" +
 	"otherGroup\x12\x1c\n" +
-	"\tambiguous\x18\t \x01(\bR\tambiguous\"\xb2\x02\n" +
+	"\tambiguous\x18\t \x01(\bR\tambiguous\x12)\n" +
+	"\x10without_programs\x18\n" +
+	" \x01(\x03R\x0fwithoutPrograms\"\xb2\x02\n" +
 	"\fPackageImage\x12\x1e\n" +
 	"\n" +
 	"repository\x18\x01 \x01(\tR\n" +

@@ -148,7 +148,7 @@ func (x *GetPauseResponse) GetLoss() string {
 
 type ResumeClusterRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Accepts the loss of the newer state. An outdated cluster requires it.
+	// Accepts the loss of the newer state. An outdated cluster requires it, unless the loss is empty.
 	DiscardNewer  bool `protobuf:"varint,480,opt,name=discard_newer,json=discardNewer,proto3" json:"discard_newer,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -229,7 +229,10 @@ type ScanCoverage struct {
 	// See PackageCoverage.
 	Access string `protobuf:"bytes,6,opt,name=access,proto3" json:"access,omitempty"`
 	// Set in the search for a package, because only package lists name source packages. It ignores pulled_days.
-	Packages      *PackageCoverage `protobuf:"bytes,7,opt,name=packages,proto3" json:"packages,omitempty"`
+	Packages *PackageCoverage `protobuf:"bytes,7,opt,name=packages,proto3" json:"packages,omitempty"`
+	// The scanned images that may lack recent vulnerabilities, because their report is based on a database that the
+	// scanner has replaced, or that is older than its databaseage setting.
+	Outdated      int64 `protobuf:"varint,8,opt,name=outdated,proto3" json:"outdated,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -311,6 +314,13 @@ func (x *ScanCoverage) GetPackages() *PackageCoverage {
 		return x.Packages
 	}
 	return nil
+}
+
+func (x *ScanCoverage) GetOutdated() int64 {
+	if x != nil {
+		return x.Outdated
+	}
+	return 0
 }
 
 // ScannedImage is a single-platform image in a repository, with its scan results.
@@ -557,7 +567,11 @@ type ListViolationsResponse struct {
 	NextPageToken string                 `protobuf:"bytes,2,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
 	Unfinished    bool                   `protobuf:"varint,3,opt,name=unfinished,proto3" json:"unfinished,omitempty"`
 	// See PackageCoverage.
-	Access        string `protobuf:"bytes,4,opt,name=access,proto3" json:"access,omitempty"`
+	Access string `protobuf:"bytes,4,opt,name=access,proto3" json:"access,omitempty"`
+	// The tags under a policy that this page covers, and those among them that are not listed, but whose scan or
+	// verification is missing or outdated. Add them up over all pages.
+	Covered       int64 `protobuf:"varint,5,opt,name=covered,proto3" json:"covered,omitempty"`
+	Unchecked     int64 `protobuf:"varint,6,opt,name=unchecked,proto3" json:"unchecked,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -618,6 +632,20 @@ func (x *ListViolationsResponse) GetAccess() string {
 		return x.Access
 	}
 	return ""
+}
+
+func (x *ListViolationsResponse) GetCovered() int64 {
+	if x != nil {
+		return x.Covered
+	}
+	return 0
+}
+
+func (x *ListViolationsResponse) GetUnchecked() int64 {
+	if x != nil {
+		return x.Unchecked
+	}
+	return 0
 }
 
 type RequestScanRequest struct {
@@ -954,7 +982,7 @@ const file_pontoon_admin_v1_security_proto_rawDesc = "" +
 	"\n" +
 	"unfinished\x18\x03 \x01(\bR\n" +
 	"unfinished\x12:\n" +
-	"\bcoverage\x18\x04 \x01(\v2\x1e.pontoon.admin.v1.ScanCoverageR\bcoverage\"\xfb\x01\n" +
+	"\bcoverage\x18\x04 \x01(\v2\x1e.pontoon.admin.v1.ScanCoverageR\bcoverage\"\x97\x02\n" +
 	"\fScanCoverage\x12\x16\n" +
 	"\x06images\x18\x01 \x01(\x03R\x06images\x12\x1c\n" +
 	"\tunscanned\x18\x02 \x01(\x03R\tunscanned\x12 \n" +
@@ -964,7 +992,8 @@ const file_pontoon_admin_v1_security_proto_rawDesc = "" +
 	"incomplete\x18\x05 \x01(\bR\n" +
 	"incomplete\x12\x16\n" +
 	"\x06access\x18\x06 \x01(\tR\x06access\x12=\n" +
-	"\bpackages\x18\a \x01(\v2!.pontoon.admin.v1.PackageCoverageR\bpackages\"\xbc\x04\n" +
+	"\bpackages\x18\a \x01(\v2!.pontoon.admin.v1.PackageCoverageR\bpackages\x12\x1a\n" +
+	"\boutdated\x18\b \x01(\x03R\boutdated\"\xbc\x04\n" +
 	"\fScannedImage\x12\x1e\n" +
 	"\n" +
 	"repository\x18\x01 \x01(\tR\n" +
@@ -992,14 +1021,16 @@ const file_pontoon_admin_v1_security_proto_rawDesc = "" +
 	"\tpage_size\x18\x04 \x01(\x05R\bpageSize\x12\x1d\n" +
 	"\n" +
 	"page_token\x18\x05 \x01(\tR\tpageToken\x12\x1a\n" +
-	"\bthorough\x18\x06 \x01(\bR\bthorough\"\xaa\x01\n" +
+	"\bthorough\x18\x06 \x01(\bR\bthorough\"\xe2\x01\n" +
 	"\x16ListViolationsResponse\x120\n" +
 	"\x04tags\x18\x01 \x03(\v2\x1c.pontoon.admin.v1.TagVerdictR\x04tags\x12&\n" +
 	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\x12\x1e\n" +
 	"\n" +
 	"unfinished\x18\x03 \x01(\bR\n" +
 	"unfinished\x12\x16\n" +
-	"\x06access\x18\x04 \x01(\tR\x06access\"p\n" +
+	"\x06access\x18\x04 \x01(\tR\x06access\x12\x18\n" +
+	"\acovered\x18\x05 \x01(\x03R\acovered\x12\x1c\n" +
+	"\tunchecked\x18\x06 \x01(\x03R\tunchecked\"p\n" +
 	"\x12RequestScanRequest\x12\x18\n" +
 	"\aproject\x18\x01 \x01(\tR\aproject\x12\"\n" +
 	"\frepositories\x18\x02 \x01(\tR\frepositories\x12\x1c\n" +

@@ -730,7 +730,9 @@ type TagVerdict struct {
 	// Vulnerability counts by severity, for the platform and scanner with the most vulnerabilities.
 	Findings map[string]int32 `protobuf:"bytes,8,rep,name=findings,proto3" json:"findings,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
 	// One result for each rule that applies to the tag.
-	Rulings       []*Ruling `protobuf:"bytes,9,rep,name=rulings,proto3" json:"rulings,omitempty"`
+	Rulings []*Ruling `protobuf:"bytes,9,rep,name=rulings,proto3" json:"rulings,omitempty"`
+	// The number of scanned platforms whose report is outdated. See ScanCoverage.
+	Outdated      int32 `protobuf:"varint,10,opt,name=outdated,proto3" json:"outdated,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -826,6 +828,13 @@ func (x *TagVerdict) GetRulings() []*Ruling {
 		return x.Rulings
 	}
 	return nil
+}
+
+func (x *TagVerdict) GetOutdated() int32 {
+	if x != nil {
+		return x.Outdated
+	}
+	return 0
 }
 
 // Ruling is the result of evaluating one rule.
@@ -2157,7 +2166,7 @@ const file_pontoon_admin_v1_verdict_proto_rawDesc = "" +
 	"\x14ListVerdictsResponse\x120\n" +
 	"\x04tags\x18\x01 \x03(\v2\x1c.pontoon.admin.v1.TagVerdictR\x04tags\x12&\n" +
 	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\x128\n" +
-	"\buntagged\x18\x03 \x03(\v2\x1c.pontoon.admin.v1.TagVerdictR\buntagged\"\xf9\x02\n" +
+	"\buntagged\x18\x03 \x03(\v2\x1c.pontoon.admin.v1.TagVerdictR\buntagged\"\x95\x03\n" +
 	"\n" +
 	"TagVerdict\x12\x1e\n" +
 	"\n" +
@@ -2170,7 +2179,9 @@ const file_pontoon_admin_v1_verdict_proto_rawDesc = "" +
 	"\tplatforms\x18\x06 \x01(\x05R\tplatforms\x12\x18\n" +
 	"\ascanned\x18\a \x01(\x05R\ascanned\x12F\n" +
 	"\bfindings\x18\b \x03(\v2*.pontoon.admin.v1.TagVerdict.FindingsEntryR\bfindings\x122\n" +
-	"\arulings\x18\t \x03(\v2\x18.pontoon.admin.v1.RulingR\arulings\x1a;\n" +
+	"\arulings\x18\t \x03(\v2\x18.pontoon.admin.v1.RulingR\arulings\x12\x1a\n" +
+	"\boutdated\x18\n" +
+	" \x01(\x05R\boutdated\x1a;\n" +
 	"\rFindingsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x05R\x05value:\x028\x01\"\xf1\x02\n" +

@@ -24,7 +24,9 @@ const (
 type LookRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Up to 16 storage keys to look up.
-	Keys          []string `protobuf:"bytes,1,rep,name=keys,proto3" json:"keys,omitempty"`
+	Keys []string `protobuf:"bytes,1,rep,name=keys,proto3" json:"keys,omitempty"`
+	// Also test whether the store accepts a write.
+	TestWrite     bool `protobuf:"varint,2,opt,name=test_write,json=testWrite,proto3" json:"test_write,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -66,6 +68,13 @@ func (x *LookRequest) GetKeys() []string {
 	return nil
 }
 
+func (x *LookRequest) GetTestWrite() bool {
+	if x != nil {
+		return x.TestWrite
+	}
+	return false
+}
+
 type LookResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The cluster named in the store's ownership marker. Empty if there is no marker.
@@ -73,7 +82,9 @@ type LookResponse struct {
 	// A human-readable description of the store, as configured on the node.
 	Store string `protobuf:"bytes,2,opt,name=store,proto3" json:"store,omitempty"`
 	// The size in bytes of each requested object, in order. -1 if the object does not exist.
-	Sizes         []int64 `protobuf:"varint,3,rep,packed,name=sizes,proto3" json:"sizes,omitempty"`
+	Sizes []int64 `protobuf:"varint,3,rep,packed,name=sizes,proto3" json:"sizes,omitempty"`
+	// True if the store accepted the test of a write.
+	Writable      bool `protobuf:"varint,4,opt,name=writable,proto3" json:"writable,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -129,17 +140,27 @@ func (x *LookResponse) GetSizes() []int64 {
 	return nil
 }
 
+func (x *LookResponse) GetWritable() bool {
+	if x != nil {
+		return x.Writable
+	}
+	return false
+}
+
 var File_pontoon_cluster_v1_store_proto protoreflect.FileDescriptor
 
 const file_pontoon_cluster_v1_store_proto_rawDesc = "" +
 	"\n" +
-	"\x1epontoon/cluster/v1/store.proto\x12\x12pontoon.cluster.v1\"!\n" +
+	"\x1epontoon/cluster/v1/store.proto\x12\x12pontoon.cluster.v1\"@\n" +
 	"\vLookRequest\x12\x12\n" +
-	"\x04keys\x18\x01 \x03(\tR\x04keys\"P\n" +
+	"\x04keys\x18\x01 \x03(\tR\x04keys\x12\x1d\n" +
+	"\n" +
+	"test_write\x18\x02 \x01(\bR\ttestWrite\"l\n" +
 	"\fLookResponse\x12\x14\n" +
 	"\x05owner\x18\x01 \x01(\tR\x05owner\x12\x14\n" +
 	"\x05store\x18\x02 \x01(\tR\x05store\x12\x14\n" +
-	"\x05sizes\x18\x03 \x03(\x03R\x05sizes2Y\n" +
+	"\x05sizes\x18\x03 \x03(\x03R\x05sizes\x12\x1a\n" +
+	"\bwritable\x18\x04 \x01(\bR\bwritable2Y\n" +
 	"\fStoreService\x12I\n" +
 	"\x04Look\x12\x1f.pontoon.cluster.v1.LookRequest\x1a .pontoon.cluster.v1.LookResponseBHZFgithub.com/pontoon-registry/pontoon/proto/pontoon/cluster/v1;clusterv1b\x06proto3"
 

@@ -151,7 +151,9 @@ type RegionStores struct {
 	First uint64 `protobuf:"varint,2,opt,name=first,proto3" json:"first,omitempty"`
 	Last  uint64 `protobuf:"varint,3,opt,name=last,proto3" json:"last,omitempty"`
 	// Set when three stores are filled, and cleared when removals leave fewer than three.
-	TwoCopies     bool `protobuf:"varint,4,opt,name=two_copies,json=twoCopies,proto3" json:"two_copies,omitempty"`
+	TwoCopies bool `protobuf:"varint,4,opt,name=two_copies,json=twoCopies,proto3" json:"two_copies,omitempty"`
+	// The store that stayed in use when its region was removed as the last. Only last is then set too. Since version 12.
+	Former        *RegionStore `protobuf:"bytes,5,opt,name=former,proto3" json:"former,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -214,6 +216,13 @@ func (x *RegionStores) GetTwoCopies() bool {
 	return false
 }
 
+func (x *RegionStores) GetFormer() *RegionStore {
+	if x != nil {
+		return x.Former
+	}
+	return nil
+}
+
 type RegionStore struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Region string                 `protobuf:"bytes,1,opt,name=region,proto3" json:"region,omitempty"`
@@ -232,7 +241,9 @@ type RegionStore struct {
 	// The number of these layers that a scan or a repair has queued, rather than a push.
 	Backlog int64 `protobuf:"varint,9,opt,name=backlog,proto3" json:"backlog,omitempty"`
 	// The random ID in the store's region marker. It is empty if the store was added before command version 12, or by a restore.
-	MarkerId      string `protobuf:"bytes,10,opt,name=marker_id,json=markerId,proto3" json:"marker_id,omitempty"`
+	MarkerId string `protobuf:"bytes,10,opt,name=marker_id,json=markerId,proto3" json:"marker_id,omitempty"`
+	// True if the store is draining and was declared lost, so that its removal does not wait for it. Since version 12.
+	Lost          bool `protobuf:"varint,11,opt,name=lost,proto3" json:"lost,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -335,6 +346,13 @@ func (x *RegionStore) GetMarkerId() string {
 		return x.MarkerId
 	}
 	return ""
+}
+
+func (x *RegionStore) GetLost() bool {
+	if x != nil {
+		return x.Lost
+	}
+	return false
 }
 
 // ChangeRegionStore changes the state of a region's store.
@@ -486,13 +504,14 @@ var File_pontoon_meta_v1_region_proto protoreflect.FileDescriptor
 
 const file_pontoon_meta_v1_region_proto_rawDesc = "" +
 	"\n" +
-	"\x1cpontoon/meta/v1/region.proto\x12\x0fpontoon.meta.v1\x1a\x1dpontoon/meta/v1/adopted.proto\x1a\x1dpontoon/meta/v1/replica.proto\x1a\x1bpontoon/meta/v1/state.proto\"\x8d\x01\n" +
+	"\x1cpontoon/meta/v1/region.proto\x12\x0fpontoon.meta.v1\x1a\x1dpontoon/meta/v1/adopted.proto\x1a\x1dpontoon/meta/v1/replica.proto\x1a\x1bpontoon/meta/v1/state.proto\"\xc3\x01\n" +
 	"\fRegionStores\x124\n" +
 	"\x06stores\x18\x01 \x03(\v2\x1c.pontoon.meta.v1.RegionStoreR\x06stores\x12\x14\n" +
 	"\x05first\x18\x02 \x01(\x04R\x05first\x12\x12\n" +
 	"\x04last\x18\x03 \x01(\x04R\x04last\x12\x1d\n" +
 	"\n" +
-	"two_copies\x18\x04 \x01(\bR\ttwoCopies\"\xec\x02\n" +
+	"two_copies\x18\x04 \x01(\bR\ttwoCopies\x124\n" +
+	"\x06former\x18\x05 \x01(\v2\x1c.pontoon.meta.v1.RegionStoreR\x06former\"\x80\x03\n" +
 	"\vRegionStore\x12\x16\n" +
 	"\x06region\x18\x01 \x01(\tR\x06region\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\x04R\x02id\x12\x1a\n" +
@@ -504,7 +523,8 @@ const file_pontoon_meta_v1_region_proto_rawDesc = "" +
 	"\apending\x18\b \x01(\v2\x18.pontoon.meta.v1.BlobSumR\apending\x12\x18\n" +
 	"\abacklog\x18\t \x01(\x03R\abacklog\x12\x1b\n" +
 	"\tmarker_id\x18\n" +
-	" \x01(\tR\bmarkerId\"\xaa\x01\n" +
+	" \x01(\tR\bmarkerId\x12\x12\n" +
+	"\x04lost\x18\v \x01(\bR\x04lost\"\xaa\x01\n" +
 	"\x11ChangeRegionStore\x12\x16\n" +
 	"\x06region\x18\x01 \x01(\tR\x06region\x124\n" +
 	"\x04step\x18\x02 \x01(\x0e2 .pontoon.meta.v1.RegionStoreStepR\x04step\x12\x1a\n" +
@@ -556,17 +576,18 @@ var file_pontoon_meta_v1_region_proto_goTypes = []any{
 }
 var file_pontoon_meta_v1_region_proto_depIdxs = []int32{
 	3, // 0: pontoon.meta.v1.RegionStores.stores:type_name -> pontoon.meta.v1.RegionStore
-	0, // 1: pontoon.meta.v1.RegionStore.state:type_name -> pontoon.meta.v1.RegionStoreState
-	6, // 2: pontoon.meta.v1.RegionStore.changed:type_name -> pontoon.meta.v1.Stamp
-	7, // 3: pontoon.meta.v1.RegionStore.pending:type_name -> pontoon.meta.v1.BlobSum
-	1, // 4: pontoon.meta.v1.ChangeRegionStore.step:type_name -> pontoon.meta.v1.RegionStoreStep
-	8, // 5: pontoon.meta.v1.NoteRegionCopies.copied:type_name -> pontoon.meta.v1.ReplicaCopy
-	8, // 6: pontoon.meta.v1.NoteRegionCopies.damaged:type_name -> pontoon.meta.v1.ReplicaCopy
-	7, // [7:7] is the sub-list for method output_type
-	7, // [7:7] is the sub-list for method input_type
-	7, // [7:7] is the sub-list for extension type_name
-	7, // [7:7] is the sub-list for extension extendee
-	0, // [0:7] is the sub-list for field type_name
+	3, // 1: pontoon.meta.v1.RegionStores.former:type_name -> pontoon.meta.v1.RegionStore
+	0, // 2: pontoon.meta.v1.RegionStore.state:type_name -> pontoon.meta.v1.RegionStoreState
+	6, // 3: pontoon.meta.v1.RegionStore.changed:type_name -> pontoon.meta.v1.Stamp
+	7, // 4: pontoon.meta.v1.RegionStore.pending:type_name -> pontoon.meta.v1.BlobSum
+	1, // 5: pontoon.meta.v1.ChangeRegionStore.step:type_name -> pontoon.meta.v1.RegionStoreStep
+	8, // 6: pontoon.meta.v1.NoteRegionCopies.copied:type_name -> pontoon.meta.v1.ReplicaCopy
+	8, // 7: pontoon.meta.v1.NoteRegionCopies.damaged:type_name -> pontoon.meta.v1.ReplicaCopy
+	8, // [8:8] is the sub-list for method output_type
+	8, // [8:8] is the sub-list for method input_type
+	8, // [8:8] is the sub-list for extension type_name
+	8, // [8:8] is the sub-list for extension extendee
+	0, // [0:8] is the sub-list for field type_name
 }
 
 func init() { file_pontoon_meta_v1_region_proto_init() }

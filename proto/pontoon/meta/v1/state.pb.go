@@ -950,8 +950,10 @@ type System struct {
 	UnindexedHistory []byte `protobuf:"bytes,17,opt,name=unindexed_history,json=unindexedHistory,proto3" json:"unindexed_history,omitempty"`
 	// The latest index and wall time at which an expired history entry had ended. Since version 12.
 	HistoryExpired *Stamp `protobuf:"bytes,18,opt,name=history_expired,json=historyExpired,proto3" json:"history_expired,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// The log index at which an upgraded cluster reached version 12, or 0. Since version 12.
+	UpgradeIndex  uint64 `protobuf:"varint,19,opt,name=upgrade_index,json=upgradeIndex,proto3" json:"upgrade_index,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *System) Reset() {
@@ -1115,6 +1117,13 @@ func (x *System) GetHistoryExpired() *Stamp {
 		return x.HistoryExpired
 	}
 	return nil
+}
+
+func (x *System) GetUpgradeIndex() uint64 {
+	if x != nil {
+		return x.UpgradeIndex
+	}
+	return 0
 }
 
 // Recovered describes the pause after a recovery.
@@ -2757,7 +2766,7 @@ type Grace struct {
 	Since int64 `protobuf:"varint,1,opt,name=since,proto3" json:"since,omitempty"`
 	// The bytes that this blob contributes to Meter.unnamed.
 	Unnamed int64 `protobuf:"varint,2,opt,name=unnamed,proto3" json:"unnamed,omitempty"`
-	// True if a push started the grace period, and false if a deletion did. Since version 12.
+	// True if a running push may rely on the blob, which is so unless an explicit deletion started the grace period. Since version 12.
 	Pushed        bool `protobuf:"varint,3,opt,name=pushed,proto3" json:"pushed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -5550,7 +5559,7 @@ const file_pontoon_meta_v1_state_proto_rawDesc = "" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12!\n" +
 	"\fcluster_time\x18\x02 \x01(\x03R\vclusterTime\x12\x1b\n" +
 	"\twall_time\x18\x03 \x01(\x03R\bwallTime\x12\x14\n" +
-	"\x05actor\x18\x04 \x01(\tR\x05actor\"\xb1\x05\n" +
+	"\x05actor\x18\x04 \x01(\tR\x05actor\"\xd6\x05\n" +
 	"\x06System\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x14\n" +
@@ -5572,7 +5581,8 @@ const file_pontoon_meta_v1_state_proto_rawDesc = "" +
 	"\x12member_incarnation\x18\xe0\x03 \x01(\x04R\x11memberIncarnation\x128\n" +
 	"\trecovered\x18\x10 \x01(\v2\x1a.pontoon.meta.v1.RecoveredR\trecovered\x12+\n" +
 	"\x11unindexed_history\x18\x11 \x01(\fR\x10unindexedHistory\x12?\n" +
-	"\x0fhistory_expired\x18\x12 \x01(\v2\x16.pontoon.meta.v1.StampR\x0ehistoryExpired\"9\n" +
+	"\x0fhistory_expired\x18\x12 \x01(\v2\x16.pontoon.meta.v1.StampR\x0ehistoryExpired\x12#\n" +
+	"\rupgrade_index\x18\x13 \x01(\x04R\fupgradeIndex\"9\n" +
 	"\tRecovered\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12\x16\n" +
 	"\x06paused\x18\x02 \x01(\bR\x06paused\"\xad\x02\n" +
