@@ -124,6 +124,8 @@ type Config struct {
 	// ManualUpgrade keeps the cluster's command version unchanged until Finalize is called (META-7). Until then, the
 	// previous release can be reinstalled. The leader's value applies.
 	ManualUpgrade bool
+	// CurrentUsers is used by the upgrade check. It is optional.
+	CurrentUsers meta.CurrentUsers
 
 	// LogBytes limits the size of the Raft log on disk. A larger log is compacted to half this size. A follower that
 	// needs entries older than those receives a snapshot of the whole state. At least 64 KiB. Default 512 MiB.

@@ -132,7 +132,7 @@ func (u *upgrade) run(ctx context.Context, _ Leadership) error {
 			return nil
 		}
 		began := time.Now()
-		findings, err := checkUpgrade(u.state, u.cfg.Now())
+		findings, err := u.check(ctx)
 		if err != nil || len(findings) > 0 {
 			since = time.Now().Add(100 * time.Since(began)) // The check uses at most 1 % of a core.
 			return err

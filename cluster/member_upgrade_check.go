@@ -14,21 +14,25 @@ import (
 const upgradeCheckPause = 100
 
 // checkUpgrade returns what finalizing would revoke, deny or reassign. Only an operator finalizes in spite of a finding.
-func checkUpgrade(state *meta.State, now time.Time) ([]meta.UpgradeFinding, error) {
+func checkUpgrade(state *meta.State, now time.Time, isCurrent func(subject string) bool) ([]meta.UpgradeFinding, error) {
 	v := state.View()
 	defer v.Close()
-	findings, err := v.CheckUpgrade(now.UnixNano())
+	findings, err := v.CheckUpgradeWith(now.UnixNano(), isCurrent)
 	if err != nil {
 		return nil, fmt.Errorf("check the effects of finalizing the upgrade: %w", err)
 	}
 	return findings, nil
 }
 
+func (u *upgrade) check(ctx context.Context) ([]meta.UpgradeFinding, error) {
+	return checkUpgrade(u.state, u.cfg.Now(), u.cfg.CurrentUsers.For(ctx))
+}
+
 // reportFindings is the leader job that reports the findings of checkUpgrade as its problems, until the upgrade is finalized.
 func (u *upgrade) reportFindings(ctx context.Context, _ Leadership) error {
 	for u.isPending() {
 		began := time.Now()
-		findings, err := checkUpgrade(u.state, u.cfg.Now())
+		findings, err := u.check(ctx)
 		if err != nil {
 			return err
 		}

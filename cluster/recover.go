@@ -145,7 +145,7 @@ func (r *Recovery) Recover(wall time.Time) error {
 	if err != nil {
 		return err
 	}
-	findings, err := checkUpgrade(r.state, wall)
+	findings, err := checkUpgrade(r.state, wall, nil)
 	if err != nil {
 		return err
 	}

@@ -62,14 +62,16 @@ type Access struct {
 	r     *rows
 	rules *policy.Rules
 	// now is the time against which pin deadlines are compared.
-	now    int64
+	now int64
+	// wall is the wall time of the last or current log entry.
+	wall   int64
 	system *metav1.System
 }
 
 // Access returns the access rules and secrets of the view.
-func (v *View) Access() Access { return Access{&v.rows, v.rules, v.now(), v.system} }
+func (v *View) Access() Access { return Access{&v.rows, v.rules, v.now(), v.WallTime(), v.system} }
 
-func (t *change) access() Access { return Access{&t.rows, t.rules, t.now(), t.system} }
+func (t *change) access() Access { return Access{&t.rows, t.rules, t.now(), t.wall, t.system} }
 
 // Rules returns the compiled newest revision of the access policy, with all projects. The result may outlive the View.
 func (a Access) Rules() *policy.Rules { return a.rules }

@@ -166,6 +166,10 @@ func (t accounts) noteAccount(c *metav1.NoteAccount) (*metav1.Result, error) {
 		return nil, err
 	}
 	t.tx.put(nameKey(nil, rangeAccount, subject), row)
+	isLost := func(group string) bool { return !slices.Contains(row.GetGroups(), group) }
+	if t.tx.env.GetActor().GetMethod() == "socket" && slices.ContainsFunc(old.GetGroups(), isLost) {
+		t.tx.revokesAccess = true // An older state repeats logins and rechecks, but not an import.
+	}
 	action := metav1.Action_ACTION_CHANGE_ACCOUNT
 	if row.GetAbsent() {
 		action = metav1.Action_ACTION_SUSPEND_ACCOUNT

@@ -60,6 +60,8 @@ type Ruling struct {
 	incomplete bool
 	// awaitsScan is true if a scan of the image is expected to complete.
 	awaitsScan bool
+	// outdated is true if the rule was evaluated with a report that may lack recent vulnerabilities.
+	outdated bool
 	// wanted are the verifications and scans that would resolve Pending. If there are none, the image is in no repository
 	// where it could be checked.
 	wanted []*metav1.Wanted
@@ -89,6 +91,8 @@ type evaluator struct {
 	now   int64
 	// pulling skips the checks that only a tag move needs.
 	pulling bool
+	// moving is true if the image is about to get a tag, which needs recent scans.
+	moving bool
 	// pulled is the manifest of a pull, and pulledBody its body if the caller has supplied it.
 	pulled     Digest
 	pulledBody []byte
@@ -181,7 +185,9 @@ func (v *View) HasVerdictRules(repository string) bool {
 // Rulings evaluates each admission rule that applies to a tag for an image, at the wall time now. If tag is empty, it
 // evaluates all rules of the repository.
 func (v *View) Rulings(repository, tag string, d Digest, now int64) ([]Ruling, error) {
-	all := v.evaluator(repository, now).rulings(tag, d)
+	ev := v.evaluator(repository, now)
+	ev.moving = tag != "" && Digest(v.tag(repository, tag).GetDigest()) != d
+	all := ev.rulings(tag, d)
 	return all, v.err
 }
 
@@ -197,12 +203,13 @@ func (v *View) MayMove(repository, tag string, d Digest, now int64) error {
 }
 
 // FailOpenWarning returns a warning if a vulnerability policy on one of the tags lets an image pass without a scan, and
-// otherwise "". now is a wall time. It reads only the project's rules unless a policy that fails open applies.
+// otherwise "". now is a wall time. It reads only the project's rules unless a policy fails open or has a grace period.
 func (v *View) FailOpenWarning(repository string, tags []string, d Digest, now int64) (string, error) {
 	ev := v.evaluator(repository, now)
+	ev.moving = true
 	for _, rule := range admissionRules(ev.policy, v.system, repository) {
 		g, ok := rule.(*metav1.Gate)
-		if !ok || g.GetDenyUnscanned() || !appliesToAnyTag(rule, tags) {
+		if !ok || (g.GetDenyUnscanned() && g.GetGraceDays() == 0) || !appliesToAnyTag(rule, tags) {
 			continue
 		}
 		if r := ev.ruling(rule, d); r.failedOpen() {
@@ -219,6 +226,9 @@ func appliesToAnyTag(r admissionRule, tags []string) bool {
 func (r Ruling) failedOpen() bool { return r.Standing == Met && r.Unscanned }
 
 func (r Ruling) failOpenWarning() string {
+	if r.DenyUnscanned { // a grace period lets it pass
+		return r.String()
+	}
 	return r.String() + ". This policy fails open; an admin can set 'unscanned: deny' on it"
 }
 
@@ -350,6 +360,7 @@ func (ev *evaluator) allowsPushes(rule admissionRule) bool {
 
 // checkMove evaluates one tag move. clock is the time against which trash windows are compared.
 func (ev *evaluator) checkMove(tag string, d Digest, clock int64) *Error {
+	ev.moving = true
 	var violated []Ruling
 	for _, rule := range admissionRules(ev.policy, ev.system, ev.repository) {
 		if appliesToTag(rule, tag) && !ev.allowsPushes(rule) {

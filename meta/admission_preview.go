@@ -11,7 +11,9 @@ import (
 )
 
 // pullRuleRanges are the key ranges with rules that decide pulls. All other rows that a pull reads describe the image.
-var pullRuleRanges = []byte{rangeVerdictPolicy, rangeProjectRules, rangeExemption, rangeRevocation, rangeScanners, rangeProxy}
+var pullRuleRanges = []byte{
+	rangeVerdictPolicy, rangeProjectRules, rangeExemption, rangeRevocation, rangeScanners, rangeProxy, rangeProjectProxy,
+}
 
 // ChangedPullRules returns patterns that cover all repositories whose pulls may differ between before and v, and the projects whose
 // policy differs, with "" for the registry. v must come from before.Suppose or before.Draft. The cost depends only on its writes.
@@ -46,6 +48,11 @@ func (v *View) ChangedPullRules(before *View) (patterns, projects []string, err 
 			case rangeProxy:
 				prefix, _ := cutName([]byte(w.key[1:]))
 				if !proto.Equal(pullSettings(before.proxyAt(prefix)), pullSettings(v.proxyAt(prefix))) {
+					patterns = append(patterns, prefix+policy.Everything)
+				}
+			case rangeProjectProxy:
+				if key := []byte(w.key); before.has(key) != v.has(key) {
+					prefix, _ := cutName(key[1:])
 					patterns = append(patterns, prefix+policy.Everything)
 				}
 			default:

@@ -60,6 +60,7 @@ func (r *rows) effectivePolicy(registry *metav1.VerdictPolicy, system *metav1.Sy
 	if project == "" || system.GetVersion() < version10 {
 		return registry
 	}
+	registry = r.registryPolicyOf(registry, system, repository)
 	own := r.projectRules(project)
 	if own == nil || registry == nil {
 		return cmp.Or(own, registry)

@@ -31,6 +31,8 @@ type Summary struct {
 	// Platforms counts the runnable platforms, if a scanner covers the repository. Of these, Scanned have completed
 	// scans and no failed rescan, as in searches, and Unscannable are of a kind that no scanner supports.
 	Platforms, Scanned, Unscannable int
+	// Outdated counts the scanned platforms whose reports may lack recent vulnerabilities.
+	Outdated int
 	// Findings counts vulnerabilities by metav1.Severity. Each count is the maximum over all reports, because platforms
 	// mostly share their vulnerabilities.
 	Findings [metav1.Severity_SEVERITY_CRITICAL + 1]int32
@@ -49,21 +51,22 @@ func (v *View) Summary(repository string, d Digest, now int64) (s Summary, err e
 	platforms, err := v.Platforms(repository, d)
 	for _, platform := range platforms {
 		var results []scanResult
-		unscannable := true
 		for _, scanner := range scanners {
 			r, err := v.ReportIn(repository, platform, scanner.GetName())
 			if err != nil {
 				return s, err
 			}
-			results = append(results, scanResult{report: r})
-			unscannable = unscannable && isUnscannable(r)
+			results = append(results, scanResult{scanner: scanner, report: r})
 			s.count(r)
 		}
 		s.Platforms++
-		switch {
-		case lastScansSucceeded(results):
+		switch scanStateOf(results) {
+		case scanComplete:
 			s.Scanned++
-		case unscannable:
+			if hasOutdated(results, now) {
+				s.Outdated++
+			}
+		case scanUnsupported:
 			s.Unscannable++
 		}
 	}
@@ -180,7 +183,7 @@ func unwatched(p *metav1.VerdictPolicy, scanned []string) []*metav1.Gate {
 
 // OldDatabase reports whether a scanner's vulnerability database is older than its configuration allows.
 func OldDatabase(s *metav1.Scanner, now int64) bool {
-	return s.GetDatabaseTime() != 0 && s.GetDatabaseAge() != 0 && now-s.GetDatabaseTime() > s.GetDatabaseAge()
+	return isExpired(s, s.GetDatabaseTime(), now)
 }
 
 // ScannerProblem describes a scanner that is unavailable or has an outdated database. Otherwise it returns "".

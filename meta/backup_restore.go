@@ -36,7 +36,7 @@ type Restoration struct {
 	// WallTime is the time of the restore, for display.
 	WallTime int64
 	// Newest, if not nil, holds a later state of the same cluster. Its access rules and other security state replace the
-	// restored ones.
+	// restored ones, and so does its cluster version.
 	Newest *kv.Store
 	// Region, if not empty, makes the store at Location the cluster's only regional store. It must have all layers.
 	Region, Location string
@@ -98,8 +98,10 @@ type restorer struct {
 	from, index uint64
 	term        uint64
 	wall        int64
-	// version is the lowest cluster version that the rows taken from the newest state need.
+	// version is the cluster version of the newest state. A lower version would not enforce all of its rules and revocations.
 	version uint32
+	// delegatedRules are the retention rules that project admins keep when the restore raises the version.
+	delegatedRules []string
 	// upload caches the last upload that was read, because the storage keys of an upload are adjacent.
 	uploadID string
 	upload   *metav1.Upload
@@ -260,36 +262,17 @@ func (r *restorer) copyNewestRanges() {
 		r.fail(fmt.Errorf("the access rules belong to cluster %q, and the state to %s", id, r.system.GetClusterId()))
 		return
 	}
-	// A lower version would not enforce these rows and settings.
-	needsRevocations := newest.hasPrefix(prefixKey(nil, rangeRetiredSecret)) || anonymousLimit(m.system) != policy.AnonymousUnlimited
-	needsRevocations = needsRevocations || newest.hasPrefix(prefixKey(nil, rangeUser)) || newest.hasPrefix(prefixKey(nil, rangeCredential))
-	needsSafeguards := needsRevocations || newest.hasPrefix(prefixKey(nil, rangeProjectRules))
 	for _, prefix := range prefixesRestoredBy(restoreNewest) {
 		r.drop(prefix)
-		if (prefix == rangeAccessSource || prefix == rangeDelegated) && !needsSafeguards && r.system.GetVersion() < version10 {
-			continue // a lower version would not delete these rows with their objects (META-22)
-		}
 		newest.scan(prefixKey(nil, prefix), nil, func(k, value []byte) bool {
-			r.version = version5 // Apply authorizes from this version on. Without such rows, a downgrade stays possible.
 			r.set(bytes.Clone(k), bytes.Clone(value))
 			return r.err == nil
 		})
 	}
-	if needsSafeguards {
-		r.version = version10
-	}
-	if needsRevocations {
-		r.version = version11
-	}
-	r.version = max(r.version, optionsVersion(m.rules.Policy()), optionsVersion(m.verdicts)) // a lower version would ignore them
-	if m.system.GetVersion() >= version12 && newest.hasNamedUsers() {
-		r.version = version12 // a lower version would not reserve their names
-	}
-	if newest.hasPrefix(prefixKey(nil, rangeRevokedLogin)) || newest.hasPrefix(prefixKey(nil, rangeRevokedRemote)) {
-		r.version = version12 // a lower version would use the revoked secrets of remotes
-	}
-	if r.system.GetVersion() < version12 && r.version >= version12 {
-		r.set(dueKey(0, prefixKey(nil, rangeSystem)), nil) // Tidy then calls upgradeRenames
+	r.version = m.system.GetVersion()
+	if previous := r.system.GetVersion(); previous < version12 && r.version >= version12 {
+		r.set(renameUpgradeKey(), nil)
+		r.delegatedRules = r.earlierDelegatedRules(m.rules, previous)
 	}
 	r.rewriteTombstones(newest, m.rules)
 	r.returnRevocations(newest)
@@ -320,12 +303,27 @@ func (r *restorer) rewriteTombstones(newest *rows, rules *policy.Rules) {
 	})
 }
 
+// indexFormerTags does the work of backfillFormerTags at once. Revocations under former tags must apply from the first pull.
+func (r *restorer) indexFormerTags(system *metav1.System) {
+	if len(system.GetUnindexedHistory()) == 0 {
+		return
+	}
+	system.UnindexedHistory = nil
+	entry := &metav1.FormerValue{}
+	r.each(rangeHistory, entry, func(key []byte) {
+		if valueAt(key).Tag != "" {
+			r.set(formerTagKey(key, entry), nil)
+		}
+	})
+}
+
 // writeIdentity writes the new cluster's identity and first index. It is the last step.
 func (r *restorer) writeIdentity() {
 	row := r.withVersion(r.system, max(r.system.GetVersion(), r.version))
 	if r.system.GetVersion() < version10 && row.GetVersion() >= version10 {
 		r.put(prefixKey(nil, rangeActivityBackfill), &metav1.ActivityBackfill{Next: prefixKey(nil, rangeRepository)})
 	}
+	r.indexFormerTags(row)
 	earlier := RestoreSources(row)
 	row.Restored = &metav1.Restored{
 		ClusterId: row.GetClusterId(), Epoch: row.GetEpoch(), Incarnation: row.GetIncarnation(),
@@ -340,6 +338,7 @@ func (r *restorer) writeIdentity() {
 	row.Recovered = nil
 	if s := r.retentionState(); row.GetVersion() >= version6 {
 		row.Skipped += restoreTime
+		s.DelegatedRules = append(s.DelegatedRules, r.delegatedRules...)
 		s.PullsLost = &metav1.Stamp{Index: r.index, ClusterTime: r.clock, WallTime: r.to.WallTime}
 		r.put(prefixKey(nil, rangeRetentionState), s)
 	}

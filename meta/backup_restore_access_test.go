@@ -93,11 +93,27 @@ func TestRestoreToBeforeRulesStillEnforcesThem(t *testing.T) {
 	r.do(r.push("ann", "dev", "x"))
 }
 
-func TestRestoreWithoutAccessRulesKeepsItsVersion(t *testing.T) {
-	v := newTimeline(t).back(`raise_version {version: 5}`).View()
+func TestRestoreHasTheVersionOfTheNewestState(t *testing.T) {
+	for version := uint32(version5); version <= NewestVersion; version++ {
+		l := newTimeline(t)
+		alone := timeline{restored(t, imported(t, l.State), aRestoration), t}
+		for want, r := range map[uint32]timeline{version4: alone, version: l.back(fmt.Sprintf(`raise_version {version: %d}`, version))} {
+			v := r.View()
+			if got := v.system.GetVersion(); got != want {
+				t.Errorf("got version %d, want %d", got, want)
+			}
+			v.Close()
+		}
+	}
+}
+
+func TestRestoreToBeforeTheUpgradeKnowsFormerTagsAtOnce(t *testing.T) {
+	l := newTimeline(t)
+	l.do(raiseTo11, l.push("ann", "prod", "bad"), l.push("ann", "prod", "fix"))
+	v := l.back(raiseTo12).View()
 	defer v.Close()
-	if got := v.system.GetVersion(); got != 4 {
-		t.Errorf("got version %d", got)
+	if tags := v.formerTags(v.life("a/b"), digestOf("bad")); len(tags) != 1 || lacksFormerTags(v.system, v.life("a/b")) {
+		t.Errorf("got the former tags %v", tags)
 	}
 }
 

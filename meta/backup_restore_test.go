@@ -245,7 +245,7 @@ func checkIdentity(t *testing.T, old, v *View, state *State) {
 	}
 	want := &metav1.System{
 		ClusterId: "new", Epoch: "e2", Life: "l2", Incarnation: 1, Version: NewestVersion, Term: 2, Settings: worldSettings(),
-		Skipped: 24 * hour, Unmetered: old.system.GetUnmetered(), Unordered: old.system.GetUnordered(),
+		Skipped: 24 * hour, Unmetered: old.system.GetUnmetered(), Unordered: old.system.GetUnordered(), UpgradeIndex: old.system.GetUpgradeIndex(),
 		Restored: &metav1.Restored{ClusterId: "c", Epoch: "e1", Index: old.Index(), WallTime: old.clock.GetWallTime(), RestoredWallTime: 12345, Paused: true},
 	}
 	if !proto.Equal(v.system, want) {

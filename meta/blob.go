@@ -241,7 +241,7 @@ func (v *View) MountSource(d Digest, allowed func(repository string) bool) (stri
 }
 
 // NeedsConfirm reports whether content whose existence was just confirmed to a pusher should be renewed with
-// ConfirmContent: nothing references it, and a quarter of its grace period has passed (GC-8).
+// ConfirmContent: nothing references it, and a quarter of its grace period has passed (GC-8), or an explicit deletion started it.
 func (v *View) NeedsConfirm(repository string, d Digest) (bool, error) {
 	quarter := v.settings().GetGrace() / 4
 	if row := v.manifestSummary(repository, d); row != nil && v.ClusterTime() >= row.GetConfirmed()+quarter &&
@@ -249,7 +249,9 @@ func (v *View) NeedsConfirm(repository string, d Digest) (bool, error) {
 		return true, v.err
 	}
 	grace := v.grace(repository, d)
-	return grace != nil && v.ClusterTime() >= grace.GetSince()+quarter && !v.needed(repository, d), v.err
+	deleted := !grace.GetPushed() && v.system.GetVersion() >= version12
+	due := deleted || v.ClusterTime() >= grace.GetSince()+quarter
+	return grace != nil && due && !v.needed(repository, d), v.err
 }
 
 // Users lists at most n manifests of the repository that reference d as a blob or as a child.

@@ -47,8 +47,8 @@ func (r *rows) linked(repository string, d Digest, clock, grace int64) bool {
 	return (g != nil && clock-g.GetSince() < grace) || r.needed(repository, d)
 }
 
-// pushGrace returns the grace period within which a new manifest may reference a blob. For a pushed blob that is the lifetime of an
-// upload, because the other layers may take that long. The blob is not readable for longer.
+// pushGrace returns the grace period within which a new manifest may reference a blob. That is the lifetime of an upload, because the
+// other layers may take that long. An explicit deletion allows only the grace period, and no blob is readable for longer.
 func (r *rows) pushGrace(repository string, d Digest, settings *metav1.Settings) int64 {
 	if r.grace(repository, d).GetPushed() {
 		return max(settings.GetGrace(), settings.GetUploadLifetime())
@@ -56,7 +56,7 @@ func (r *rows) pushGrace(repository string, d Digest, settings *metav1.Settings)
 	return settings.GetGrace()
 }
 
-// AwaitsManifest returns the repositories to which a blob was pushed, and where a first manifest may still reference it.
+// AwaitsManifest returns the repositories in which no manifest needs a blob, but a long push may still reference it.
 func (v *View) AwaitsManifest(d Digest) ([]string, error) {
 	repositories, _ := v.graces(d)
 	repositories = slices.DeleteFunc(repositories, func(repository string) bool {
@@ -166,10 +166,16 @@ func (t *contents) removeReference(repository string, blob, m Digest, graced boo
 	}
 	switch {
 	case graced:
-		t.putGrace(repository, blob, false)
+		t.putGrace(repository, blob, isAutomatic(t.cause)) // A push may have skipped the blob, which a HEAD request did not record.
 	case t.grace(repository, blob) == nil:
 		t.count(repository, counterDelta{bytes: -row.GetSize()})
 	}
+}
+
+// isAutomatic reports whether retention or garbage collection causes a deletion. Cache evictions and bulk deletions are not included.
+func isAutomatic(c *metav1.Cause) bool {
+	byRule := c.GetEnding() == metav1.Ending_ENDING_RETENTION || c.GetEnding() == metav1.Ending_ENDING_COLLECTED
+	return byRule && !c.GetForEver() && !c.GetOnce()
 }
 
 func digestNames(ds []Digest) (out []string) {

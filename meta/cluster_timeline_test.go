@@ -1,6 +1,7 @@
 package meta
 
 import (
+	"fmt"
 	"testing"
 
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
@@ -51,6 +52,41 @@ func TestARotationWithAnOverlapIsARevocation(t *testing.T) {
 		v.Close()
 		if err != nil || (clock.GetRevokedWallTime() != 0) != (i == 1) {
 			t.Errorf("%q: got %v, %v", options, clock, err)
+		}
+	}
+}
+
+func TestAnImportThatTakesAccessAwayIsARevocation(t *testing.T) {
+	importing := func(expires int64) string {
+		return fmt.Sprintf(`import_credentials {changes {credential {name {source: "h" kind: "cli-secret" name: "oli"} subject: "user:oli@corp"
+			login: "oli" fingerprint: "%032d" hash {scheme: "a" sealed: "3"} expires: %d} account {source: "corp" id: "1" groups: "a"}}}`, 3, expires)
+	}
+	noting := func(method, groups string) string {
+		return fmt.Sprintf(`envelope {actor {name: "system:test" method: %q}}
+			note_account {subject: "user:oli@corp" account {source: "corp" id: "1" groups: [%s]}}`, method, groups)
+	}
+	const late = 8e18
+	for name, c := range map[string]struct {
+		expires int64
+		command string
+		revokes bool
+	}{
+		"ended":                 {late, importing(1), true},
+		"shortened":             {late, importing(late - 1), true},
+		"a first expiry":        {0, importing(late), true},
+		"renewed":               {late, importing(late + 1), false},
+		"no expiry":             {late, importing(0), false},
+		"a group is removed":    {late, noting("socket", `"b"`), true},
+		"a group is added":      {late, noting("socket", `"a", "b"`), false},
+		"a recheck of a source": {late, noting("system", `"b"`), false},
+	} {
+		l := newTimeline(t)
+		l.do(`raise_version {version: 12}`, importing(c.expires), c.command)
+		v := l.View()
+		clock, _, err := v.Timelines()
+		v.Close()
+		if err != nil || (clock.GetRevokedWallTime() != 0) != c.revokes {
+			t.Errorf("%s: got %v, %v", name, clock, err)
 		}
 	}
 }

@@ -29,14 +29,6 @@ func CheckOptions(m proto.Message, version uint32) error {
 	return nil
 }
 
-// optionsVersion returns the version of the newest option that m uses, or 0 if it uses none.
-func optionsVersion(m proto.Message) (version uint32) {
-	for _, option := range compat.Options(m, compat.Baseline) {
-		version = max(version, option.Version)
-	}
-	return version
-}
-
 // viewDecoder returns the decoder for the rows of a View. It includes hints, so that nodes can read the details that they stored.
 func viewDecoder(system *metav1.System) compat.Decoder {
 	return compat.Decoder{Version: system.GetVersion(), Hints: true}

@@ -13,6 +13,7 @@ import (
 //
 //	rangeHistory          the entry's trash window has ended
 //	rangeHeld             the manifest in the trash lost a claim, perhaps its last
+//	rangeMoved            a freeze may have ceased to keep the entry
 //	rangeManifest         retention or a whole-image or permanent deletion removed its tag, index or subject
 //	rangePendingDeletion  the same, after the task was postponed
 //	rangeMeter            the grace period in which bytes were refunded has ended
@@ -75,10 +76,10 @@ func (t *txn) runCleanupTask(c cleanupTask) (work int) {
 		t.trash().endWindow(t.formerValue(c.key))
 	case rangeHeld:
 		if !t.hasPrefix(l.key(rangeClaim, Digest(rest))) {
-			t.keepSignatures(l.Repository, Digest(rest), t.held(l, Digest(rest)).GetVouched())
-			t.keepRevokedChildren(l.Repository, Digest(rest), t.held(l, Digest(rest)).GetManifest())
-			return t.trash().unhold(l, Digest(rest))
+			return t.trash().expire(l, Digest(rest))
 		}
+	case rangeMoved:
+		t.trash().requeue(c.key)
 	case rangeManifest:
 		return t.deleteIfUnused(name, Digest(rest))
 	case rangePendingDeletion:
@@ -96,13 +97,14 @@ func (t *txn) runCleanupTask(c cleanupTask) (work int) {
 	case rangeFreeze:
 		t.expireFreezes(name)
 	case rangeEndedFreeze:
-		if len(t.endedFreezes(name)) == 0 {
+		if len(t.endedFreezes(name, t.now())) == 0 {
 			t.buf.del(c.key)
 		}
 	case rangeRename:
 		t.expireRename(name)
 	case rangeSystem:
 		t.upgradeRenames()
+		t.upgradeToVersion12()
 	case rangeSeen:
 		return t.deleteSeenRows(name)
 	case rangeReport:
@@ -255,13 +257,12 @@ func (t *txn) tidy(c *metav1.Tidy) (*metav1.Result, error) {
 	}
 	if project := c.GetProject(); project != "" {
 		prefix := nameKey(nil, rangeMoved, project)
-		for ; t.work < cleanupStep && t.trashOverQuota(project); t.work++ {
+		for ; t.work < cleanupStep && t.trashOverQuota(project, t.system, t.clock); t.work++ {
 			key := t.first(prefix, prefixEnd(prefix))
 			if key == nil || t.hasPendingCleanup() {
 				break
 			}
-			position := bytes.TrimPrefix(key[len(prefix):], evictFirstPrefix)
-			t.trash().evict(t.formerValue(position[8:]))
+			t.trash().evict(t.queuedValue(key))
 			t.runCleanup()
 		}
 		return countResult(int64(t.work), t.work >= cleanupStep), nil
@@ -304,7 +305,8 @@ func (v *View) Chores() (out []*metav1.Tidy, err error) {
 	}
 	if v.hasPrefix(prefixKey(nil, rangeQuota)) {
 		v.scan(prefixKey(nil, rangeMeter), nil, func(k, _ []byte) bool {
-			if project, _ := cutName(k[1:]); v.trashOverQuota(project) && v.hasPrefix(nameKey(nil, rangeMoved, project)) {
+			project, _ := cutName(k[1:])
+			if v.trashOverQuota(project, v.system, v.ClusterTime()) && v.hasPrefix(nameKey(nil, rangeMoved, project)) {
 				out = append(out, &metav1.Tidy{Project: project})
 			}
 			return true

@@ -185,6 +185,9 @@ func (t credentials) storeSecret(row, old *metav1.Credential, c *metav1.Credenti
 	former := t.tx.access().CredentialSecret(old)
 	if !needsNewHash(old, row) {
 		secret := proto.CloneOf(former.Secret)
+		if expires := row.GetExpires(); expires != 0 && !former.Ended(expires) {
+			t.tx.revokesAccess = true // An earlier expiry has no event.
+		}
 		secret.Expires = row.GetExpires()
 		t.tx.put(secretKey(nil, subject, former.ID), secret)
 		return nil

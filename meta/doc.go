@@ -105,12 +105,14 @@
 //   - META-18: No tag moves to a digest that violates an admission rule, which is evaluated from stored rows alone. There
 //     are three exceptions: a tag may return to a digest that it had within its trash window if nothing of that image is
 //     revoked, a pull-through cache follows its upstream, and fallback tags are not checked. The rules of the
-//     registry and of the project both apply, and a signer counts only for the rules of its own policy.
+//     registry and of the project both apply, and a signer counts only for the rules of its own policy. In a cache whose
+//     source a project controls, the registry's rules deny pulls instead.
 //   - META-19: A verification result covers only the signatures that it saw, while they exist, and the signers as they
 //     were defined then. Anything else is KIND_PENDING, never unsigned. From version 10 on, a vulnerability policy with
 //     deny_unscanned is met only if every platform is present and has a completed scan. Other vulnerability policies let
 //     an image pass if its scan failed or no scanner is available, and say so in the Ruling. A check that reaches a limit
-//     or cannot read a manifest denies: always for pulls, and from version 10 on for tag moves.
+//     or cannot read a manifest denies: always for pulls, and from version 10 on for tag moves. From version 12 on,
+//     a tag move treats an expired report as missing if the scanner may have a newer database.
 //   - META-20: From version 9 on, each tag appears exactly once in the time index, at its last write. After an upgrade
 //     this holds once View.Unordered is false. From version 10 on the index is ordered by push time, which only an actor
 //     with delete permission can choose.

@@ -29,7 +29,7 @@ var freezeFeature = feature{
 
 // A freeze keeps the content of repositories unchanged (META-15). Commands with the flag changesRepository are rejected.
 // Leader jobs are not: retention, the collection of untagged manifests and cleanup tasks skip frozen repositories and
-// continue with the others. A freeze also denies restores, so the trash does not expire until some time after its end.
+// continue with the others. A freeze also denies restores, so the trash neither expires nor is evicted until some time after its end.
 
 const (
 	// maxFreeze is the longest duration of a freeze, so that a forgotten freeze expires.
@@ -238,10 +238,17 @@ func (t *change) expireFreezes(pattern string) (rest []*metav1.Freeze) {
 }
 
 // endedFreezes returns the ended freezes in the row of a repository or pattern that still keep the trash, newest first.
-func (t *change) endedFreezes(pattern string) []*metav1.Freeze {
+func (r *rows) endedFreezes(pattern string, now int64) []*metav1.Freeze {
 	row := &metav1.Freezes{}
-	t.read(inRange(rangeEndedFreeze, freezeKey(nil, pattern)), row)
-	return slices.DeleteFunc(row.GetFreezes(), func(f *metav1.Freeze) bool { return f.GetUntil() <= t.now() })
+	r.read(inRange(rangeEndedFreeze, freezeKey(nil, pattern)), row)
+	return slices.DeleteFunc(row.GetFreezes(), func(f *metav1.Freeze) bool { return f.GetUntil() <= now })
+}
+
+// freezeKeepsTrash reports whether a freeze may keep a part of a project's trash.
+func (r *rows) freezeKeepsTrash(project string, now int64) bool {
+	return slices.ContainsFunc([]string{policy.Everything, project}, func(pattern string) bool {
+		return len(r.freezes(pattern)) > 0 || len(r.endedFreezes(pattern, now)) > 0
+	})
 }
 
 func (t *change) recordFreezeEnd(pattern string) {
@@ -250,7 +257,7 @@ func (t *change) recordFreezeEnd(pattern string) {
 	}
 	key := inRange(rangeEndedFreeze, freezeKey(nil, pattern))
 	ended := &metav1.Freeze{Repositories: pattern, Set: t.stamp(), Until: t.now() + trashAfterFreeze}
-	others := slices.DeleteFunc(t.endedFreezes(pattern), func(f *metav1.Freeze) bool { return f.GetRepositories() == pattern })
+	others := slices.DeleteFunc(t.endedFreezes(pattern, t.now()), func(f *metav1.Freeze) bool { return f.GetRepositories() == pattern })
 	t.putEmpty(dueKey(ended.GetUntil(), key))
 	t.put(key, &metav1.Freezes{Freezes: slices.Insert(others[:min(len(others), 2*maxFreezes)], 0, ended)})
 }
@@ -263,7 +270,7 @@ func (t *change) trashFrozenUntil(repository string, deleted *metav1.Stamp) (unt
 	if t.storedFreeze(repository, 0) != nil { // includes an expired freeze whose end is not recorded yet
 		return t.now() + trashAfterFreeze
 	}
-	for _, f := range append(t.endedFreezes(policy.Everything), t.endedFreezes(repository)...) {
+	for _, f := range append(t.endedFreezes(policy.Everything, t.now()), t.endedFreezes(repository, t.now())...) {
 		if f.GetSet().GetIndex() > deleted.GetIndex() && policy.Covers([]string{f.GetRepositories()}, repository) {
 			until = max(until, f.GetUntil())
 		}

@@ -34,3 +34,36 @@ func TestTheTrashOutlastsAFreeze(t *testing.T) {
 		}
 	}
 }
+
+func TestTheTrashQuotaEvictsNothingThatAFreezeKeeps(t *testing.T) {
+	s := newStoryRunner(t)
+	s.accept("init version=12\nterm n=1 keep=1000h grace=1h")
+	images := [][2]string{{"p/a", "@frozen"}, {"p/b", "@older"}, {"p/b", "@newer"}}
+	for _, im := range images {
+		s.accept("push repo=%s id=%s digest=%s-layer size=10", im[0], im[1][1:], im[1])
+		s.accept("put repo=%s digest=%s blobs=%[2]s-layer tags=prod\nput repo=%[1]s digest=@next tags=prod", im[0], im[1])
+	}
+	s.runEntry([]string{"tick by=30h"})
+	s.accept("begin-cycle untagged")
+	for _, im := range images {
+		s.accept("delete-untagged repo=%s manifests=%s", im[0], im[1])
+	}
+	expectAfter := func(hours int64, want string) {
+		t.Helper()
+		s.clock += hours * hour
+		s.accept("tidy\ntidy project=p")
+		if got := s.runEntry([]string{"content?"}); !strings.Contains(got, want) {
+			t.Errorf("after %d more hours: got %s, expected %s", hours, got, want)
+		}
+		if chores, err := s.view().Chores(); len(chores) > 0 || err != nil {
+			t.Errorf("got the chores %v, %v", chores, err)
+		}
+	}
+	s.accept("freeze repos=p/a ttl=100h why=audit\nquota project=p held=12")
+	expectAfter(0, "held=[@frozen @newer]")
+	expectAfter(50, "held=[@frozen @newer]")
+	s.accept("freeze repos=p/a")
+	expectAfter(23, "held=[@frozen @newer]")
+	s.accept("push repo=p/b id=later digest=@later-layer size=10")
+	expectAfter(1, "held=[@newer]")
+}

@@ -16,6 +16,9 @@ func deletionKey(store, repository, tag string, d Digest) []byte {
 	return append(addName(addName(seenPrefix(store, ""), repository), tag), d...)
 }
 
+// recordedSinceKey returns the key of the Stamp at which a store that was imported before version 12 began to get such rows.
+func recordedSinceKey(store string) []byte { return deletionKey(store, "", "", "") }
+
 // recordDeletion records the deletion of a tag or manifest for each store whose import has not ended. It omits the deletions that
 // a pass repeats from the old registry.
 func (t *txn) recordDeletion(repository, tag string, d Digest) {
@@ -45,4 +48,55 @@ func (r *rows) deletedSince(store, repository, tag string, d Digest, date int64)
 func (s Seen) DeletedSince(repository string, d Digest, date int64) (bool, error) {
 	deleted := s.v.deletedSince(s.store, repository, "", d, date)
 	return deleted, s.v.err
+}
+
+// EarlierDeletions has the deletions in one repository that Seen.DeletedSince does not know. It may outlive the View.
+type EarlierDeletions struct {
+	// repository is the wall time at which the whole repository was deleted, or 0.
+	repository int64
+	dates      map[deletedValue]int64
+}
+
+// deletedValue is a value of a tag, or a manifest if tag is empty.
+type deletedValue struct {
+	tag    string
+	digest Digest
+}
+
+// Since reports whether a manifest, or the value of a tag unless that is empty, was deleted after a date of the old registry.
+func (e EarlierDeletions) Since(tag string, d Digest, date int64) bool {
+	last := max(e.repository, e.dates[deletedValue{"", d}], e.dates[deletedValue{tag, d}])
+	return last > 0 && last >= date
+}
+
+// EarlierDeletions derives the deletions between the first pass and version 12 from a repository's tag history. It omits the platforms and
+// referrers of permanently deleted images, which have no history.
+func (s Seen) EarlierDeletions(repository string) (EarlierDeletions, error) {
+	v, e := s.v, EarlierDeletions{dates: map[deletedValue]int64{}}
+	first := v.adoptedStore(s.store).GetAdopted()
+	last := lookup[metav1.Stamp](&v.rows, recordedSinceKey(s.store))
+	if first == nil || (last == nil && v.system.GetVersion() >= version12) {
+		return e, v.err
+	}
+	v.scan(append(prefixKey(nil, rangeHistory), repository+"@"...), nil, func(k, value []byte) bool {
+		entry := valueAt(k)
+		v.decode(k, value, entry.FormerValue)
+		ended, d := entry.GetEnded(), Digest(entry.GetDigest())
+		if ended.GetIndex() < first.GetIndex() || (last != nil && ended.GetIndex() > last.GetIndex()) {
+			return true
+		}
+		if image := (deletedValue{"", d}); !v.has(inRepository(nil, rangeManifest, repository, d)) {
+			e.dates[image] = max(e.dates[image], ended.GetWallTime())
+		} else if tag := (deletedValue{entry.Tag, d}); entry.Tag != "" && !endedByMove(entry.FormerValue) {
+			e.dates[tag] = max(e.dates[tag], ended.GetWallTime())
+		}
+		return true
+	})
+	// The history of a deleted repository ends with its trash window.
+	vacated := lookup[metav1.Rename](&v.rows, nameKey(nil, rangeVacatedName, repository))
+	at := vacated.GetDecided().GetWallTime()
+	if vacated.GetTo() == "" && v.repository(repository) == nil && at >= first.GetWallTime() && at <= last.GetWallTime() {
+		e.repository = at
+	}
+	return e, v.err
 }

@@ -113,7 +113,7 @@ func TestRestoreKeepsSourcesWithTheirObjects(t *testing.T) {
 	}
 }
 
-func TestRestoreToAnOlderVersionHasNoSources(t *testing.T) {
+func TestRestoreToAnOlderVersionDeletesSourcesWithTheirObjects(t *testing.T) {
 	l := newTimeline(t)
 	l.do(`raise_version {version: 9}`)
 	r := l.back(`raise_version {version: 10}`, managed("GROUP", "g", `apply_policy {sections: "groups" policy {groups {name: "g"}}}`))

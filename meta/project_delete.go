@@ -34,6 +34,7 @@ func (t *txn) deleteProject(c *metav1.DeleteProject) (*metav1.Result, error) {
 			return nil, err
 		}
 	}
+	t.dropProjectProxyRows(name)
 	t.dropProjectAutomation(name)
 	t.dropProjectPolicy(name)
 	t.dropProjectFreezes(name)

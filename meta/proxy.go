@@ -16,11 +16,12 @@ import (
 )
 
 const (
-	rangeProxy       byte = 0x68 // name prefix, with its slash -> Proxy
-	rangeNamespace   byte = 0x69 // name registry -> ProxyNamespace
-	rangeSighting    byte = 0xac // name repository, digest -> ProxySighting
-	rangeUpstreamTag byte = 0xad // name repository, name tag -> UpstreamTag
-	rangeDescribed   byte = 0xae // name repository, digest, name tag -> nothing: the UpstreamTag describes that manifest
+	rangeProxy        byte = 0x68 // name prefix, with its slash -> Proxy
+	rangeNamespace    byte = 0x69 // name registry -> ProxyNamespace
+	rangeProjectProxy byte = 0x6a // name prefix, with its slash -> nothing: a project controls what is or was fetched there
+	rangeSighting     byte = 0xac // name repository, digest -> ProxySighting
+	rangeUpstreamTag  byte = 0xad // name repository, name tag -> UpstreamTag
+	rangeDescribed    byte = 0xae // name repository, digest, name tag -> nothing: the UpstreamTag describes that manifest
 )
 
 // proxyFeature declares the commands, key ranges and events of pull-through caches.
@@ -37,6 +38,7 @@ var proxyFeature = feature{
 	ranges: []keyRange{
 		{rangeProxy, "proxy", restoreKeep},
 		{rangeNamespace, "namespace", restoreKeep},
+		{rangeProjectProxy, "project proxy", restoreKeep},
 		{rangeSighting, "proxy sighting", restoreKeep},
 		{rangeUpstreamTag, "upstream tag", restoreKeep},
 		{rangeDescribed, "described", restoreKeep},
@@ -271,6 +273,7 @@ func (t proxies) set(c *metav1.SetProxy) (*metav1.Result, error) {
 	if p.GetRemote() != "" {
 		t.tx.useRemote(p.GetRemote(), "proxy "+p.GetRepositories())
 	}
+	t.recordControl(old, p)
 	p.Set = t.tx.stamp()
 	t.tx.put(nameKey(nil, rangeProxy, proxyPrefix(p.GetRepositories())), p)
 	subject := fmt.Sprintf("remote=%s upstream=%s allow=%s ns=%s",
@@ -300,33 +303,7 @@ func (t proxies) mayChange(old, p *metav1.Proxy) error {
 		return nil
 	}
 	project, _, _ := strings.Cut(proxyPrefix(p.GetRepositories()), "/")
-	return cmp.Or(t.tx.mayUseRemote(p.GetRemote(), project), t.mayBypassRules(old, p))
-}
-
-// mayBypassRules authorizes a new source of images under a registry-wide rule that checks only tag moves, which a proxy skips (META-18).
-func (t proxies) mayBypassRules(old, p *metav1.Proxy) error {
-	sameSource := old.GetRemote() == p.GetRemote() && old.GetUpstream() == p.GetUpstream()
-	if sameSource || t.tx.system.GetVersion() < version12 || t.tx.rights.Allows(policy.Administer, policy.Everything) {
-		return nil
-	}
-	check := func(rule admissionRule) error {
-		if rule.GetRefusePulls() || !mayOverlap(rule.GetRepositories(), p.GetRepositories()) {
-			return nil
-		}
-		return Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_PROXY, "cache %s: would bypass the registry-wide policy %s, because a "+
-			"cache checks only pulls: ask a registry-wide admin to configure the cache, or to add 'pulls: deny' to the policy",
-			p.GetRepositories(), rule.GetName())
-	}
-	var err error
-	for _, rule := range t.tx.verdicts.GetRequirements() {
-		err = cmp.Or(err, check(rule))
-	}
-	for _, gate := range t.tx.verdicts.GetGates() {
-		if !gate.GetAllowPushes() {
-			err = cmp.Or(err, check(gate))
-		}
-	}
-	return err
+	return t.tx.mayUseRemote(p.GetRemote(), project)
 }
 
 // checkNew rejects a new proxy that would exceed the limits or cover a reserved name.

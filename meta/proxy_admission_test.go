@@ -1,9 +1,10 @@
 package meta
 
 import (
+	"fmt"
+	"slices"
+	"strings"
 	"testing"
-
-	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
 func TestPushPermissionExemptsNobodyInACache(t *testing.T) {
@@ -27,25 +28,68 @@ func TestPushPermissionExemptsNobodyInACache(t *testing.T) {
 }
 
 func TestAProjectAdminCannotBypassAPolicyWithACache(t *testing.T) {
-	s := newStoryRunner(t)
-	s.accept("init version=12\nterm n=1\nremote name=a/own\nremote name=a/other\nrule name=lead who=user:lead role=admin repos=a/**")
-	setPolicy := func(rules string) {
-		s.accept(`set_verdict_policy {revision: %d policy {%s}}`, s.view().VerdictPolicy().GetRevision(), rules)
+	const (
+		cached = "a/c/app"
+		admin  = `{proxy {repositories: "a/c/**" allow: "lib/**" `
+		lead   = "as=user:lead " + admin
+		own    = `remote: "a/own"`
+		hub    = `remote: "hub"`
+	)
+	for name, c := range map[string]struct {
+		steps  []string
+		denied bool
+	}{
+		"project's remote":      {[]string{admin + own}, true},
+		"shared remote":         {[]string{lead + hub}, true},
+		"operator's cache":      {[]string{admin + hub}, false},
+		"unchanged source":      {[]string{admin + hub, lead + hub}, false},
+		"changed by project":    {[]string{admin + hub, lead + hub + ` upstream: "other"`}, true},
+		"widened by project":    {[]string{admin + hub, lead + hub + ` allow: "**"`}, true},
+		"saved by operator":     {[]string{lead + hub, admin + hub}, true},
+		"replaced by operator":  {[]string{lead + own, admin + hub}, false},
+		"replaced after a pull": {[]string{lead + own, "fetch", admin + hub}, true},
+		"operator's is nested":  {[]string{`{proxy {repositories: "a/**" allow: "**" ` + own, admin + hub}, false},
+		"deleted":               {[]string{lead + own, "delete"}, true},
+		"operator's is deleted": {[]string{admin + hub, "delete"}, false},
+		"upgraded":              {[]string{lead + hub, "finalize"}, true},
+		"operator's upgraded":   {[]string{admin + hub, "finalize"}, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s, version := newStoryRunner(t), version12
+			if slices.Contains(c.steps, "finalize") {
+				version = version11
+			}
+			s.accept("init version=%d\nterm n=1\nremote name=a/own\nremote name=hub shared", version)
+			s.accept("rule name=lead who=user:lead role=admin repos=a/**")
+			setPolicy := func() {
+				s.accept(`set_verdict_policy {revision: %d policy {%s}}`, s.view().VerdictPolicy().GetRevision(), signedProd+cleanProd)
+			}
+			for _, step := range c.steps {
+				switch step {
+				case "delete":
+					s.accept("put fetched repo=%s digest=@m\nremove-proxy repos=a/c/**", cached)
+				case "fetch":
+					s.accept("put fetched repo=%s digest=@m", cached)
+				case "finalize":
+					setPolicy()
+					findings, err := s.view().CheckUpgrade(0)
+					if err != nil || strings.Contains(fmt.Sprint(findings), "a/c/**") != c.denied {
+						t.Errorf("got the upgrade findings %v, %v", findings, err)
+					}
+					s.accept("raise_version {version: 12}")
+				default:
+					s.accept("set_proxy %s} revision: %d}", step, s.view().proxyAt("a/c/").GetSet().GetIndex())
+				}
+			}
+			setPolicy()
+			v := s.view()
+			pull, err := v.JudgePull(cached, "prod", digestOfName("@m"), 0)
+			if err != nil || (pull.Denial(true) != nil) != c.denied {
+				t.Errorf("got %v, %v", pull, err)
+			}
+			if v.policyOf(cached).GetGates()[0].GetRefusePulls() != c.denied || v.VerdictPolicy().GetGates()[0].GetRefusePulls() {
+				t.Errorf("got the rules %v", v.policyOf(cached))
+			}
+		})
 	}
-	const lead = "proxy as=user:lead repos=a/c/** remote="
-	for _, rules := range []string{cleanProd, signedProd} {
-		setPolicy(rules)
-		s.reject("denied proxy: cache a/c/**: would bypass", lead+"a/own")
-	}
-	s.accept("proxy repos=a/c/** remote=a/own")
-	for remote, want := range map[string]metav1.Kind{"a/own": metav1.Kind_KIND_UNSPECIFIED, "a/other": metav1.Kind_KIND_DENIED} {
-		v := s.view()
-		c := s.command(lead + remote)
-		c.GetSetProxy().Revision = v.proxyAt("a/c/").GetSet().GetIndex()
-		if _, err := v.Try(c); KindOf(err) != want {
-			t.Errorf("update with %s: got %v", remote, err)
-		}
-	}
-	setPolicy(twoSigners + signedPulls)
-	s.accept("proxy as=user:lead repos=a/d/** remote=a/own")
 }

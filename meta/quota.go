@@ -66,8 +66,16 @@ func (r *rows) shareOf(project string, blob Digest) *metav1.Share {
 	return row
 }
 
-func (r *rows) trashOverQuota(project string) bool {
-	limit := r.quota(project).GetHeld()
+// trashLimit returns the bytes that a project's trash may hold under a quota, or 0 if there is no limit.
+func (r *rows) trashLimit(project string, q *metav1.Quota, system *metav1.System, clock int64) int64 {
+	if q.GetHeld() > 0 && system.GetVersion() >= version12 && r.freezeKeepsTrash(project, clock-system.GetSkipped()) {
+		return 2 * q.GetHeld()
+	}
+	return q.GetHeld()
+}
+
+func (r *rows) trashOverQuota(project string, system *metav1.System, clock int64) bool {
+	limit := r.trashLimit(project, r.quota(project), system, clock)
 	return limit > 0 && r.meter(project).GetHeld() > limit
 }
 

@@ -26,6 +26,8 @@ type Standing struct {
 	Counting bool
 	// resetIn is the time until Unnamed is reset, in nanoseconds.
 	resetIn int64
+	// trashLimit replaces Quota.held, which a freeze raises.
+	trashLimit int64
 	// prune is the pattern for which a denial suggests `manifest prune`. It is empty below cluster version 10, because
 	// Apply stores the text.
 	prune string
@@ -42,6 +44,7 @@ func (r *rows) standing(project string, system *metav1.System, clock int64) Stan
 	if system.GetVersion() >= version10 {
 		s.prune = "'" + project + "/**'"
 	}
+	s.trashLimit = r.trashLimit(project, s.Quota, system, clock)
 	s.Inherited = s.Quota != nil && !r.has(nameKey(nil, rangeQuota, project))
 	return s
 }
@@ -90,14 +93,17 @@ func (s Standing) spaceAdvice() string {
 		"`. If that is not enough, delete images that have tags or were pulled recently"
 }
 
-// checkTrashLimit rejects new bytes if the trash exceeds its limit and holds only deleted images, which are not evicted.
+// checkTrashLimit rejects new bytes if the trash exceeds its limit and holds only deleted or frozen images, which are not evicted.
 func (s Standing) checkTrashLimit(r *rows, size int64) error {
-	if !s.exceeds(0, s.Held, s.Quota.GetHeld()) || r.hasPrefix(nameKey(nil, rangeMoved, s.Project)) || r.hasPendingCleanup() {
+	if !s.exceeds(0, s.Held, s.trashLimit) || r.hasPrefix(nameKey(nil, rangeMoved, s.Project)) || r.hasPendingCleanup() {
 		return nil
 	}
-	return s.quotaError("the trash holds %s, and its limit is %s (%s used, %s requested). "+
-		"A project admin can run `pontoon trash empty --project %s`",
-		units.Bytes(s.Held), units.Bytes(s.Quota.GetHeld()), units.Bytes(s.Used), units.Bytes(size), s.Project)
+	advice := "A project admin can run `pontoon trash empty --project " + s.Project + "`"
+	if s.trashLimit != s.Quota.GetHeld() {
+		advice += " once the freeze has ended. Until then, raise the limit"
+	}
+	return s.quotaError("the trash holds %s, and its limit is %s (%s used, %s requested). %s",
+		units.Bytes(s.Held), units.Bytes(s.trashLimit), units.Bytes(s.Used), units.Bytes(size), advice)
 }
 
 // admitUpload checks whether an upload may grow by more bytes, to a total of size. A blob that the project already uses

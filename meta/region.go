@@ -51,8 +51,8 @@ func (r *rows) regionStores() RegionStores {
 // RegionStores returns the regional stores. The caller must not modify them.
 func (v *View) RegionStores() RegionStores { return v.regionStores() }
 
-// Enabled reports whether a regional store has been added.
-func (s RegionStores) Enabled() bool { return s.RegionStores != nil }
+// Enabled reports whether the cluster has a regional store.
+func (s RegionStores) Enabled() bool { return len(s.GetStores()) > 0 }
 
 // Named returns the store of a region, or nil if it has none.
 func (s RegionStores) Named(region string) *metav1.RegionStore {

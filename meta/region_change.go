@@ -96,14 +96,19 @@ func (t regions) remove(s RegionStores, store *metav1.RegionStore) error {
 	}
 	isComplete := store.GetState() == storeFilled && store.GetPending().GetBlobs() == 0
 	isLast := len(s.GetStores()) == 1 && isComplete && t.tx.system.GetVersion() >= version12
+	wasLost := store.GetState() == storeNew
 	t.startScan(store, storeDraining)
+	store.Lost = wasLost && t.tx.system.GetVersion() >= version12
 	if countAccepting(s.GetStores()) == 0 && !isLast {
 		return conflict(metav1.Noun_NOUN_STORE,
 			"region %q: no other store could take its layers: add a region first", clip(store.GetRegion()))
 	}
 	t.tx.event(&metav1.Event{Action: metav1.Action_ACTION_REMOVE_REGION_STORE, Subject: store.GetRegion()})
 	if isLast { // It becomes the store of a cluster without regions. The IDs in blobs are then ignored, as after a restore.
-		t.tx.del(prefixKey(nil, rangeRegionStores))
+		former := &metav1.RegionStore{
+			Region: store.GetRegion(), Location: store.GetLocation(), MarkerId: store.GetMarkerId(), Changed: store.GetChanged(),
+		}
+		t.tx.put(prefixKey(nil, rangeRegionStores), &metav1.RegionStores{Last: s.GetLast(), Former: former})
 		return nil
 	}
 	t.save(s)
@@ -117,7 +122,9 @@ func (t regions) lose(s RegionStores, store *metav1.RegionStore) error {
 	}
 	s.Last++
 	store.Id = s.GetLast()
-	if store.GetState() != storeDraining {
+	if store.GetState() == storeDraining {
+		store.Lost = t.tx.system.GetVersion() >= version12
+	} else {
 		t.startScan(store, storeNew)
 	}
 	restartDrains(s.GetStores())
@@ -148,6 +155,7 @@ func (t regions) claim(s RegionStores, store *metav1.RegionStore, c *metav1.Chan
 func (t regions) startScan(store *metav1.RegionStore, state metav1.RegionStoreState) {
 	store.State, store.Changed = state, t.tx.stamp()
 	store.Scanning, store.ScannedThrough = true, nil
+	store.Lost = false
 }
 
 // nextScanPage returns at most n blobs that a store's scan can finish now, and reports whether more remain. The scan of a

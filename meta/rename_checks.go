@@ -126,7 +126,10 @@ func (a *renameAdmission) checkTag(key, _ []byte) (int, error) {
 	_, rest := cutName(key[1:])
 	d, rest := cutDigest(rest)
 	tag, _ := cutName(rest)
-	return a.check(key, tag, func(ev *evaluator) []Ruling { return ev.rulings(tag, d) })
+	return a.check(key, tag, func(ev *evaluator) []Ruling {
+		ev.moving = true
+		return ev.rulings(tag, d)
+	})
 }
 
 // checkUntagged evaluates an image that no tag or index names. Only rules that deny its pulls count, as no rule denies its push.

@@ -5,10 +5,6 @@ import (
 	"strings"
 	"testing"
 
-	"google.golang.org/protobuf/encoding/protowire"
-	"google.golang.org/protobuf/proto"
-	"google.golang.org/protobuf/reflect/protoreflect"
-
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
@@ -183,32 +179,7 @@ func TestARestoreFindsARenamedRepositoryThatWasOrIsDeleted(t *testing.T) {
 	}
 }
 
-// Only finalizeUpgrade converts earlier renames, so no option of the policies may make a restore raise the version to 12.
-func TestARestoreLeavesTheConversionOfRenamesToTheUpgrade(t *testing.T) {
-	var fill func(m protoreflect.Message)
-	fill = func(m protoreflect.Message) {
-		for i := range m.Descriptor().Fields().Len() {
-			switch f := m.Descriptor().Fields().Get(i); {
-			case f.IsMap():
-			case f.IsList() && f.Message() != nil:
-				fill(m.Mutable(f).List().AppendMutable().Message())
-			case f.Message() != nil:
-				fill(m.Mutable(f).Message())
-			default: // decoding sets a field of any kind
-				field := protowire.AppendVarint(protowire.AppendTag(nil, f.Number(), protowire.VarintType), 1)
-				field = protowire.AppendString(protowire.AppendTag(field, f.Number(), protowire.BytesType), "x")
-				if err := (proto.UnmarshalOptions{Merge: true, DiscardUnknown: true}).Unmarshal(field, m.Interface()); err != nil {
-					t.Fatal(err)
-				}
-			}
-		}
-	}
-	for _, m := range []proto.Message{&metav1.Policy{}, &metav1.VerdictPolicy{}} {
-		fill(m.ProtoReflect())
-		if got := optionsVersion(m); got == 0 || got >= version12 {
-			t.Errorf("a complete %T needs version %d", m, got)
-		}
-	}
+func TestARestoreThatRaisesTheVersionKeepsRenamedTagsProtected(t *testing.T) {
 	s := smallRepository(t, version11)
 	s.accept("protect name=releases repos=a/** tags=v* move=nobody")
 	s.renameTo("b/new")
@@ -216,7 +187,7 @@ func TestARestoreLeavesTheConversionOfRenamesToTheUpgrade(t *testing.T) {
 	s.accept("raise-version to=12")
 	s = s.restoredFrom(earlier, s.backup())
 	s.reject("immutable", "put repo=b/new digest=@n tags=v1")
-	s.accept("raise-version to=12")
+	s.accept("tidy")
 	s.reject("immutable", "put repo=b/new digest=@n tags=v1")
 }
 

@@ -20,6 +20,9 @@ import (
 // inheritedRulePrefix and a repository form the name by which SetProjectProtection deletes the repository's inherited protections.
 const inheritedRulePrefix = "inherited:"
 
+// renameUpgradeKey exists from a restore that raises the version to 12 until Tidy has called upgradeRenames, which makes the copies.
+func renameUpgradeKey() []byte { return dueKey(0, prefixKey(nil, rangeSystem)) }
+
 // tagContent is a digest with its media type.
 type tagContent interface {
 	GetDigest() []byte
@@ -60,7 +63,7 @@ func (g Guard) checkTombstone(name, tag string, next *metav1.Tombstone) error {
 
 // checkMoveUnder checks moving a tag against the protections of the repository's current name, or those inherited from a former one.
 func (g Guard) checkMoveUnder(name, tag string) error {
-	if name == g.repository || g.access.system.GetVersion() < version12 {
+	if name == g.repository || g.access.system.GetVersion() < version12 || g.access.r.has(renameUpgradeKey()) {
 		return g.rights.Unprotected(name, tag, policy.Move)
 	}
 	return g.rights.UnprotectedBy(g.access.r.inheritedProtections(g.repository, name, tag), name, tag, policy.Move)
@@ -74,7 +77,7 @@ func (r *rows) inheritedProtections(repository, former, tag string) []*metav1.Pr
 
 // isMoveProtectedUnder reports whether moving a tag is protected under the current or a former name of a repository.
 func (t *change) isMoveProtectedUnder(repository, name, tag string) bool {
-	if name == repository || !t.tracksRenames() {
+	if name == repository || !t.tracksRenames() || t.has(renameUpgradeKey()) {
 		return isMoveProtected(t.rules, name, tag)
 	}
 	return len(t.inheritedProtections(repository, name, tag)) > 0

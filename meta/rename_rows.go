@@ -51,6 +51,7 @@ func (r renamer) deleteStages(hidden string) []renameStage {
 		{rangeReadme, r.deleteRow},
 		{rangeGraced, r.deleteGrace},
 		{rangeDeparted, r.deleteRow},
+		{rangeRevokedChild, r.deleteRevokedChild},
 		{rangePendingDeletion, r.deleteRow},
 		{rangePulls, r.deleteRow},
 		{rangePin, r.deletePin},
@@ -130,6 +131,12 @@ func (r renamer) copyRow(key, value []byte) (int, error) {
 
 func (r renamer) deleteRow(key, _ []byte) (int, error) {
 	r.tx.buf.del(key)
+	return 0, nil
+}
+
+func (r renamer) deleteRevokedChild(key, _ []byte) (int, error) {
+	repository, _ := cutName(key[1:])
+	r.tx.forgetIndex(repository, key)
 	return 0, nil
 }
 

@@ -42,7 +42,7 @@ var (
 		rangePersonalProject, rangePolicy, rangePolicyHistory, rangeProject, rangeProjectPolicy, rangeProjectRetention,
 		rangeProjectRetentionState, rangeProjectRules, rangeProjectRun, rangeProjectSecret, rangeProjectSigners, rangeProjectStart,
 		rangeProxy, rangePullProfile, rangeQuota, rangeRemote, rangeRemoteUser, rangeReplica, rangeReplicaCopy, rangeReplicaDeletion,
-		rangeRegionCopy, rangeRegionStores, rangeSeal, rangeEndedFreeze,
+		rangeRegionCopy, rangeRegionStores, rangeSeal, rangeEndedFreeze, rangeProjectProxy,
 		rangeRevokedLogin, rangeRevokedRemote,
 		rangeRevokedCreator, // has patterns, which apply to a state from before any later rename
 		rangeReport, rangeRestoring, rangeRetention, rangeRetentionState, rangeRetiredSecret, rangeRevocation, rangeRun,

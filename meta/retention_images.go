@@ -18,15 +18,18 @@ func (r Retention) keepNeededImages(s *throttledScan, rules []*metav1.RetentionR
 		keptImages[t.Image] = keptImages[t.Image] || !t.Remove
 	}
 	hasPolicies := r.v.HasVerdictRules(s.repository)
-	// A single rule without delete_replaced has decided already, which saves a lookup for each tag.
+	// A single rule without delete_replaced has decided already.
 	usesFormerTags := len(rules) > 1 || slices.ContainsFunc(rules, deletesReplaced) ||
 		len(r.v.rules.Protections(cmp.Or(r.newName, s.repository), "")) > 0
-	keepsReplaced := usesFormerTags && !r.once && !isCached(r.v.repository(s.repository))
+	var hadOtherTags map[Digest]bool
+	if usesFormerTags && !r.once && !isCached(r.v.repository(s.repository)) {
+		hadOtherTags = s.imagesWithFormerTags()
+	}
 	for _, t := range tags {
 		if keptImages[t.Image] || !s.step() {
 			continue
 		}
-		if keepsReplaced {
+		if hadOtherTags[Digest(t.Image)] {
 			t.Verdict = r.formerTagVerdict(s.repository, rules, t)
 		}
 		if t.Remove && hasPolicies {
@@ -36,6 +39,17 @@ func (r Retention) keepNeededImages(s *throttledScan, rules []*metav1.RetentionR
 		}
 		keptImages[t.Image] = !t.Remove
 	}
+}
+
+// imagesWithFormerTags returns the images that have lost a tag. One scan costs much less than a lookup for each tag.
+func (s *throttledScan) imagesWithFormerTags() map[Digest]bool {
+	images, prefix := map[Digest]bool{}, s.r.life(s.repository).key(rangeFormerTag, "")
+	s.r.scan(prefix, nil, func(key, _ []byte) bool {
+		d, _ := cutDigest(key[len(prefix):])
+		images[d] = true
+		return s.step()
+	})
+	return images
 }
 
 // formerTagVerdict applies the protections and rules of the tags that have moved away from a tag's image, as replacedVerdict does.

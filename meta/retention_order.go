@@ -18,6 +18,7 @@ func setOrigin(t *retention.Tag, row *metav1.Tag, cached bool) {
 	t.Origin, t.Alternative = p.GetTime(), p.GetAlternative()
 	t.Undated = cached || p.GetBasis() == metav1.PushBasis_PUSH_BASIS_UNKNOWN
 	t.Unverified = p.GetBasis() == metav1.PushBasis_PUSH_BASIS_UNVERIFIED
+	t.Copied = strings.HasPrefix(row.GetProvenance().GetSource(), ImportSourcePrefix)
 	if row.GetRestored() { // it counts as pushed at the restore
 		t.Origin, t.Alternative = max(t.Origin, t.Alternative), 0
 	}

@@ -42,6 +42,7 @@ func stateWithTags(b *testing.B, tags int) *State {
 	set(prefixKey(nil, rangeRetentionState), &metav1.RetentionState{PullsLost: &metav1.Stamp{Index: uint64(tags * 9 / 10), ClusterTime: -2 * hour}})
 	set(prefixKey(nil, rangeRetention), &metav1.RetentionPolicy{Rules: []*metav1.RetentionRule{
 		{Name: "builds", Repositories: []string{"plan/**"}, Tags: []string{"dev-*"}, KeepNewest: 10, KeepPulled: hour, DeleteAfter: proto.Int64(0)},
+		{Name: "releases", Repositories: []string{"plan/**"}, Tags: []string{"v*"}, KeepPulled: hour, DeleteAfter: proto.Int64(0)},
 	}})
 	mustApply(b, s, entryOf(b, 1, initCommands()...))
 	return s

@@ -25,6 +25,8 @@ type OverviewQuery struct {
 	Fixable  bool
 	// PulledSince, unless it is 0, selects the images that were pulled at or after this wall time.
 	PulledSince int64
+	// Now is the wall time at which Overview.Outdated is counted.
+	Now int64
 	// OnlyTotals leaves Overview.Findings empty.
 	OnlyTotals bool
 	// Spent is called before reading what is not in memory. Once it returns true, the overview is incomplete.
@@ -37,6 +39,8 @@ type Overview struct {
 	// Projects has the worst project first, and Findings the most widespread vulnerability.
 	Projects []*OverviewTotals
 	Findings []WidespreadFinding
+	// Outdated counts the scanned images whose reports may lack recent vulnerabilities.
+	Outdated int64
 	// Incomplete is true if some images are not counted.
 	Incomplete bool
 
@@ -76,6 +80,7 @@ func (b Browser) Overview(q OverviewQuery) (*Overview, error) {
 	for name := range b.pullableRepositories(q.Scope, "") {
 		r := s.repository(name)
 		o.repositories = append(o.repositories, r)
+		o.Outdated += r.countOutdated(&q, s.scanners)
 		o.Incomplete = o.Incomplete || r.incomplete
 	}
 	o.countImages()

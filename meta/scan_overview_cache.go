@@ -9,6 +9,7 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"unique"
 
 	"github.com/pontoon-registry/pontoon/meta/units"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
@@ -64,6 +65,8 @@ type repositorySummary struct {
 type manifestSummary struct {
 	digest   digestPrefix
 	variants variantSet
+	// reported is set if state is summaryScanned.
+	reported unique.Handle[reportTimes]
 	// counts and fixable are indexed by severity.
 	counts, fixable [severityCount]uint16
 	// pulled is the last pull in Unix seconds, including those of the indexes that contain the manifest.
@@ -72,6 +75,9 @@ type manifestSummary struct {
 	// See OverviewTotals.
 	unsupported, truncated bool
 }
+
+// reportTimes has the reportTime for each of repositorySummary.scanners. Most manifests share one of a few values.
+type reportTimes [maxScanners]int64
 
 // digestPrefix is the start of a packed digest. It identifies a manifest in a quarter of the memory.
 type digestPrefix [16]byte
@@ -226,20 +232,24 @@ func (s summarizer) readManifests(next, old *repositorySummary, isOutdated func(
 func (s summarizer) readResults(r *repositorySummary, d Digest, m *manifestSummary) {
 	var results []scanResult
 	byID := map[string]findingVariant{}
-	for _, scanner := range r.scanners {
+	var times reportTimes
+	for i, scanner := range r.scanners {
 		report := s.v.effectiveReport(d, scanner)
+		times[i] = reportTime(report)
+		if report.GetDatabaseTime() == 0 { // rounded up, or each manifest would have its own value
+			times[i] = (times[i] + units.Hour - 1) / units.Hour * units.Hour
+		}
 		results = append(results, scanResult{report: report})
 		m.truncated = m.truncated || report.GetOmitted() > 0
 		if len(report.GetCounts()) > 0 || report.GetSuppressed() > 0 {
 			s.readFindings(r.name, scanner, d, m, byID)
 		}
 	}
-	switch {
-	case lastScansSucceeded(results):
-		m.state = summaryScanned
+	switch state := scanStateOf(results); {
+	case state == scanComplete:
+		m.state, m.reported = summaryScanned, unique.Make(times)
 	case len(s.v.manifest(r.name, d).GetChildren()) == 0 && s.v.natureIn(r.name, d).runnable():
-		m.state = summaryUnscanned
-		m.unsupported = len(results) > 0 && !slices.ContainsFunc(results, func(r scanResult) bool { return !isUnscannable(r.report) })
+		m.state, m.unsupported = summaryUnscanned, state == scanUnsupported
 	default:
 		m.state = summaryNoImage
 	}

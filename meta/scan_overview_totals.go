@@ -5,6 +5,7 @@ import (
 	"maps"
 	"math/bits"
 	"slices"
+	"unique"
 
 	"github.com/pontoon-registry/pontoon/meta/units"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
@@ -66,6 +67,8 @@ type precomputedTotals struct {
 	// all and fixable are indexed by OverviewQuery.Severity.
 	all, fixable [severityCount]repositoryTotals
 	variants     variantSet
+	// reported counts the scanned images by the times of their reports.
+	reported map[unique.Handle[reportTimes]]int64
 }
 
 func (r *repositorySummary) precompute() {
@@ -77,7 +80,11 @@ func (r *repositorySummary) precompute() {
 		p.all[i] = r.totals(&OverviewQuery{Severity: metav1.Severity(i)})
 		p.fixable[i] = r.totals(&OverviewQuery{Severity: metav1.Severity(i), Fixable: true})
 	}
+	p.reported = map[unique.Handle[reportTimes]]int64{}
 	for _, m := range r.manifests {
+		if m.state == summaryScanned {
+			p.reported[m.reported]++
+		}
 		if !seen[m.variants] {
 			seen[m.variants] = true
 			m.variants.each(func(n int) { numbers[uint32(n)] = true })
@@ -107,6 +114,32 @@ func (r *repositorySummary) totals(q *OverviewQuery) (t repositoryTotals) {
 		}
 	}
 	return t
+}
+
+// countOutdated counts the selected images that are scanned, but may lack recent vulnerabilities. It cannot be precomputed, because
+// it depends on the time and on the scanners' databases.
+func (r *repositorySummary) countOutdated(q *OverviewQuery, scanners []*metav1.Scanner) (n int64) {
+	add := func(reported unique.Handle[reportTimes], images int64) {
+		times := reported.Value()
+		for _, s := range scanners {
+			if i := slices.Index(r.scanners, s.GetName()); i >= 0 && isOutdated(s, times[i], q.Now) {
+				n += images
+				return
+			}
+		}
+	}
+	if r.precomputed != nil && q.PulledSince == 0 {
+		for reported, images := range r.precomputed.reported {
+			add(reported, images)
+		}
+		return n
+	}
+	for i := range r.manifests {
+		if m := &r.manifests[i]; m.state == summaryScanned && m.isCounted(q.PulledSince) {
+			add(m.reported, 1)
+		}
+	}
+	return n
 }
 
 // countVariants adds n to the counter of a variant for each image that has it. r may be nil.

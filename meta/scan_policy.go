@@ -24,12 +24,8 @@ type scanCheck struct {
 	exemptionRows [][]*metav1.Exemption
 	// truncated is true if a report omits vulnerabilities that might violate the rule.
 	truncated bool
-}
-
-// scanResult is one scanner's report on a platform. report is nil if there is none.
-type scanResult struct {
-	scanner *metav1.Scanner
-	report  *metav1.Report
+	// ending describes an end of support that is within the rule's grace period.
+	ending string
 }
 
 // checkVulnerabilities evaluates a vulnerability policy. Reports count even if their scanner is unavailable now.
@@ -56,6 +52,9 @@ func (ev *evaluator) checkVulnerabilities(rule *metav1.Gate, d Digest) Ruling {
 		}
 	case sc.Unscanned:
 		sc.Why = "it passes unscanned: " + cmp.Or(gaps.missing, gaps.waiting)
+	case sc.ending != "":
+		sc.Why, sc.Unscanned = sc.ending, true
+		sc.InGrace++
 	}
 	return sc.Ruling
 }
@@ -77,7 +76,7 @@ func (sc *scanCheck) checkReports() map[Digest][]scanResult {
 			report := readReport(platform, s.GetName())
 			sc.checkReport(platform, report)
 			sc.truncated = sc.truncated || sc.mayOmit(report)
-			results[platform] = append(results[platform], scanResult{s, report})
+			results[platform] = append(results[platform], sc.resultOf(s, platform, report))
 		}
 	}
 	return results

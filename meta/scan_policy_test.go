@@ -199,7 +199,8 @@ func TestAPullReadsFewRows(t *testing.T) {
 	for policy, most := range map[string]int{
 		// Each count includes the row of the project's rules. A vulnerability rule also reads the manifest, to find encrypted layers.
 		// A signature rule checks whether there are revocations, which could apply to an index of the image.
-		"": 1, strings.Replace(cleanProd, "a/**", "b/**", 1): 1, signedProd: 7, cleanWith("grace_days: 1"): 5, cleanProd: 12,
+		// A rule that does not deny pulls checks whether the project has a cache, in which it would.
+		"": 1, strings.Replace(cleanProd, "a/**", "b/**", 1): 1, signedProd: 8, cleanWith("grace_days: 1"): 6, cleanProd: 13,
 	} {
 		c.policy(policy)
 		n, v := 0, c.view()

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/pontoon-registry/pontoon/meta/units"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
@@ -21,7 +22,9 @@ func (sc *scanCheck) findGaps(results map[Digest][]scanResult) (gaps scanGaps) {
 	t := sc.tree(sc.image)
 	anyScanned := false
 	for _, platform := range t.leaves {
-		if isScanned(results[platform]) {
+		state := scanStateOf(results[platform])
+		sc.outdated = sc.outdated || state == rescanFailed || hasOutdated(results[platform], sc.now)
+		if state >= rescanFailed {
 			anyScanned = anyScanned || (len(t.all) > 1 && sc.pulling && sc.nature(platform).runnable())
 		} else if sc.nature(platform).runnable() {
 			sc.addGaps(&gaps, platform, results[platform])
@@ -39,23 +42,27 @@ func (sc *scanCheck) findGaps(results map[Digest][]scanResult) (gaps scanGaps) {
 	return gaps
 }
 
-// isScanned reports whether a platform has a completed scan by every scanner that supports it, and by at least one. A
-// failed rescan does not discard an earlier result.
-func isScanned(results []scanResult) (done bool) {
-	for _, r := range results {
-		if isUnscannable(r.report) {
-			continue
+// resultOf returns a report as the rule counts it for the coverage of a platform.
+func (sc *scanCheck) resultOf(s *metav1.Scanner, platform Digest, report *metav1.Report) scanResult {
+	if sc.system.GetVersion() < version12 {
+		return scanResult{scanner: s, report: report}
+	}
+	if sc.moving && needsRescan(s, report, sc.now) {
+		standIn := &metav1.Report{}
+		if hasFailed(report) {
+			standIn.Outcome = report.GetOutcome()
 		}
-		done = r.report.GetScanned() != nil
-		if !done {
-			return false
+		return scanResult{scanner: s, report: standIn, expired: true}
+	}
+	if reason := endOfSupport(report); reason != "" && sc.DenyUnscanned {
+		sighting := &metav1.Sighting{}
+		if sc.read(nameKey(nil, rangeFirstSeen, reason), sighting) && sc.inGrace(sighting.GetFirstSeen()) {
+			end := sighting.GetFirstSeen() + int64(sc.rule.GetGraceDays())*units.Day
+			sc.ending = fmt.Sprintf("it passes only until %s: %s", units.Time(end), reason)
+			report = sc.reportWithEncryption(platform, s.GetName())
 		}
 	}
-	return done
-}
-
-func isUnscannable(r *metav1.Report) bool {
-	return r.GetOutcome() == metav1.ScanOutcome_SCAN_OUTCOME_UNSCANNABLE
+	return scanResult{scanner: s, report: report}
 }
 
 // addGaps records why a platform is not scanned.
@@ -65,40 +72,53 @@ func (sc *scanCheck) addGaps(gaps *scanGaps, platform Digest, results []scanResu
 		gaps.missing = "no scanner is configured for this repository"
 	case slices.ContainsFunc(results, func(r scanResult) bool { return IsEncryptedReport(r.report) }):
 		gaps.missing = "it is " + ReasonEncrypted
-	case !slices.ContainsFunc(results, func(r scanResult) bool { return !isUnscannable(r.report) }):
+	case scanStateOf(results) == scanUnsupported:
 		gaps.missing = results[0].scanner.GetName() + " does not support this kind of image"
-		if isUnassessed(results[0].report) {
-			gaps.missing = results[0].report.GetTrouble()
+		if i := slices.IndexFunc(results, func(r scanResult) bool { return hasUnsupportedSystem(r.report) }); i >= 0 {
+			gaps.missing = results[i].report.GetTrouble()
 		}
 	}
 	for _, r := range results {
 		switch name := r.scanner.GetName(); {
 		case isUnscannable(r.report), r.report.GetScanned() != nil:
-		case r.report.GetOutcome() == metav1.ScanOutcome_SCAN_OUTCOME_FAILED:
+		case hasFailed(r.report):
 			gaps.missing = name + " failed to scan it"
 		case r.scanner.GetTrouble() != "":
 			gaps.missing = name + " is unavailable"
 		case !scanExpected(r.scanner, r.report) || paused(sc.system):
 			gaps.missing = name + " is paused since a restore"
+		case r.expired && sc.scanSource(r.scanner, platform) == "":
+			gaps.missing = name + " has not scanned it recently: push it under a tag without a policy first"
 		default:
 			gaps.waiting = name + " has not scanned it"
+			if r.expired {
+				gaps.waiting += " recently"
+			}
 			sc.requestScan(gaps, r.scanner, platform)
 		}
 	}
 }
 
-// requestScan adds a request to scan the platform. The request names a repository that will still have the platform after
-// the command is rejected.
+// requestScan adds a request to scan the platform.
 func (sc *scanCheck) requestScan(gaps *scanGaps, s *metav1.Scanner, platform Digest) {
-	want := &metav1.Wanted{Examination: metav1.Examination_EXAMINATION_SCAN, Repository: sc.repository, Digest: platform.Bytes()}
-	if !sc.predatesCommand(platform) {
-		want.Repository = sc.from
-		if sc.from == "" || !appliesTo(s.GetRepositories(), sc.from) {
-			gaps.unreachable = true
-			return
-		}
+	source := sc.scanSource(s, platform)
+	if source == "" {
+		gaps.unreachable = true
+		return
 	}
+	want := &metav1.Wanted{Examination: metav1.Examination_EXAMINATION_SCAN, Repository: source, Digest: platform.Bytes()}
 	gaps.wanted = append(gaps.wanted, want)
+}
+
+// scanSource returns a repository of the scanner that will still have the platform after the command is rejected, or "".
+func (sc *scanCheck) scanSource(s *metav1.Scanner, platform Digest) string {
+	switch {
+	case sc.predatesCommand(platform):
+		return sc.repository
+	case sc.from != "" && appliesTo(s.GetRepositories(), sc.from):
+		return sc.from
+	}
+	return ""
 }
 
 // SupportsVerdictPolicy calls CheckOptions for a policy.

@@ -16,7 +16,7 @@ const (
 	rangeReport   byte = 0x85 // digest, name scanner -> Report
 	// digest, name scanner, byte ^severity, byte class, name id, name package, name version -> Finding
 	rangeFinding     byte = 0x86
-	rangeFirstSeen   byte = 0x87 // name id -> Sighting
+	rangeFirstSeen   byte = 0x87 // name id, or the reason of an end of support -> Sighting
 	rangeExemption   byte = 0x88 // name first component, or ** -> Exemptions
 	rangeAttachments byte = 0x89 // name repository, digest, name scanner -> AttachmentReport
 )
@@ -131,6 +131,14 @@ func (r *rows) awaitsScan(repository string, d Digest) bool {
 	})
 }
 
+// wantsScan reports whether a tag move may wait for the first scan of a manifest, or for its rescan.
+func (t *change) wantsScan(repository string, d Digest) bool {
+	awaitsRescan := func(s *metav1.Scanner) bool {
+		return appliesTo(s.GetRepositories(), repository) && t.awaitsRescan(s, d, t.wall)
+	}
+	return t.awaitsScan(repository, d) || (t.system.GetVersion() >= version12 && slices.ContainsFunc(t.scanners(), awaitsRescan))
+}
+
 // reports implements the commands for scanners and scan reports.
 type reports struct{ tx *change }
 
@@ -166,7 +174,7 @@ func (t reports) setScanners(c *metav1.SetScanners) (*metav1.Result, error) {
 
 // resolveRequest deletes the request for a scan if no scanner is expected to produce a report any more.
 func (t reports) resolveRequest(repository string, d Digest) {
-	if !t.tx.awaitsScan(repository, d) {
+	if !t.tx.wantsScan(repository, d) {
 		t.tx.delIfExists(wantedKey(metav1.Examination_EXAMINATION_SCAN, repository, d))
 	}
 }
@@ -273,6 +281,10 @@ func (t reports) finishScan(row, scanned *metav1.Report) *metav1.Report {
 		row.Outcome, row.Trouble, row.Tried, row.Failures = scanned.GetOutcome(), scanned.GetTrouble(), t.tx.stamp(), row.GetFailures()+1
 		return row
 	}
+	// A release that had lost its support before its first scan gets no grace period.
+	if reason := endOfSupport(scanned); reason != "" && assessmentOf(row) == assessed && t.tx.system.GetVersion() >= version12 {
+		t.firstSeen(reason)
+	}
 	next := proto.CloneOf(scanned)
 	next.Scanner, next.Counts, next.Suppressed = row.GetScanner(), row.GetCounts(), row.GetSuppressed()
 	next.Packages = row.GetPackages()
@@ -294,15 +306,20 @@ func (t reports) remove(d Digest, row *metav1.Report, f *metav1.Finding) *metav1
 // add adds a vulnerability to a report. Its first-seen time is shared by the whole registry: if it were per image, each
 // new build would get a new grace period.
 func (t reports) add(d Digest, row *metav1.Report, f *metav1.Finding) {
+	f = proto.CloneOf(f)
+	f.FirstSeen = t.firstSeen(f.GetId())
+	t.tx.put(findingKey(d, row.GetScanner(), f), f)
+	countFinding(row, f, 1)
+}
+
+// firstSeen returns the wall time at which a grace period started, and starts it if necessary.
+func (t reports) firstSeen(name string) int64 {
 	sighting := &metav1.Sighting{}
-	if key := nameKey(nil, rangeFirstSeen, f.GetId()); !t.tx.read(key, sighting) {
+	if key := nameKey(nil, rangeFirstSeen, name); !t.tx.read(key, sighting) {
 		sighting.FirstSeen = t.tx.wall
 		t.tx.put(key, sighting)
 	}
-	f = proto.CloneOf(f)
-	f.FirstSeen = sighting.GetFirstSeen()
-	t.tx.put(findingKey(d, row.GetScanner(), f), f)
-	countFinding(row, f, 1)
+	return sighting.GetFirstSeen()
 }
 
 func countFinding(row *metav1.Report, f *metav1.Finding, n int32) {

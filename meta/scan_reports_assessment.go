@@ -50,36 +50,38 @@ func AssessesSystems(program string) bool {
 }
 
 // omitsSystem reports whether an unassessed report has only language packages.
-func omitsSystem(r *metav1.Report) bool {
-	return isUnassessed(r) && !strings.HasPrefix(assessmentOf(r), notAssessed+ReasonEndOfSupport)
+func omitsSystem(r *metav1.Report) bool { return isUnassessed(r) && endOfSupport(r) == "" }
+
+// endOfSupport returns the reason why a report is unassessed if that is the end of support, and otherwise "".
+func endOfSupport(r *metav1.Report) string {
+	if reason := strings.TrimPrefix(assessmentOf(r), notAssessed); strings.HasPrefix(reason, ReasonEndOfSupport) {
+		return reason
+	}
+	return ""
 }
 
 // isUnassessed reports whether the last completed scan could not assess the image's operating system.
 func isUnassessed(r *metav1.Report) bool { return strings.HasPrefix(assessmentOf(r), notAssessed) }
 
-// IsPartlyScanned reports whether an image has completed scans, and all of them omit its operating system. It is false before
+// IsPartlyScanned reports whether an image has completed scans, but no check of its operating system. It is false before
 // version 12, so that other programs start to reject such an image when policies do.
 func (v *View) IsPartlyScanned(repository string, d Digest) (partly bool) {
-	return v.hasOnlyScans(repository, d, omitsSystem)
+	return v.imageLacksSystem(repository, d, omitsSystem)
 }
 
 // IsUnassessed is like IsPartlyScanned, but is also true after the end of support of the operating system.
 func (v *View) IsUnassessed(repository string, d Digest) bool {
-	return v.hasOnlyScans(repository, d, isUnassessed)
+	return v.imageLacksSystem(repository, d, isUnassessed)
 }
 
-// hasOnlyScans reports whether an image has completed scans, and all of them match. It is false before version 12.
-func (v *View) hasOnlyScans(repository string, d Digest, matches func(*metav1.Report) bool) (found bool) {
+// imageLacksSystem calls lacksSystem for the reports of an image. It is false before version 12.
+func (v *View) imageLacksSystem(repository string, d Digest, matches func(*metav1.Report) bool) bool {
 	scanners, _ := v.ScannersOf(repository) // the error is kept in rows.err
+	var results []scanResult
 	for _, s := range scanners {
-		switch report := v.reportWithEncryption(d, s.GetName()); {
-		case matches(report):
-			found = true
-		case report.GetScanned() != nil && !isUnscannable(report):
-			return false
-		}
+		results = append(results, scanResult{report: v.report(d, s.GetName())})
 	}
-	return found && v.system.GetVersion() >= version12
+	return lacksSystem(results, matches) && v.system.GetVersion() >= version12
 }
 
 // CoveredComponents returns the components that a scan has covered, such as "debian 12.5".
@@ -98,7 +100,7 @@ func (r *rows) effectiveReport(d Digest, scanner string) *metav1.Report {
 		return report
 	}
 	report = proto.CloneOf(report)
-	if report.GetOutcome() == metav1.ScanOutcome_SCAN_OUTCOME_FAILED {
+	if hasFailed(report) {
 		report.Scanned = nil // as in finishScan
 		return report
 	}

@@ -251,13 +251,7 @@ func (s *imageSearch) isUnscanned(repository string, d Digest) bool {
 	for _, scanner := range s.scannersOf(repository) {
 		results = append(results, scanResult{report: s.v.effectiveReport(d, scanner)})
 	}
-	return !lastScansSucceeded(results) && s.v.natureIn(repository, d).runnable()
-}
-
-// lastScansSucceeded is like isScanned, but returns false after a failed rescan, because the earlier report lacks newer vulnerabilities.
-func lastScansSucceeded(results []scanResult) bool {
-	hasFailed := func(r scanResult) bool { return r.report.GetOutcome() == metav1.ScanOutcome_SCAN_OUTCOME_FAILED }
-	return isScanned(results) && !slices.ContainsFunc(results, hasFailed)
+	return scanStateOf(results) != scanComplete && s.v.natureIn(repository, d).runnable()
 }
 
 func (s *imageSearch) addMatches(image *FoundImage) {

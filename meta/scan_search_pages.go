@@ -76,7 +76,13 @@ type SearchQuery struct {
 	// Spent is called before each image or tag that is examined, except the first. If it returns true, the page ends and
 	// is marked Unfinished.
 	Spent func() bool
+	// Tags, unless it is nil, receives the coverage of a page of Violations.
+	Tags *TagCoverage
 }
+
+// TagCoverage counts the tags to which a policy applies. Unchecked are those among them that violate no rule, but whose scan or
+// verification is missing or outdated.
+type TagCoverage struct{ Tags, Unchecked int64 }
 
 // searchPage collects the items of a search. It looks for one item beyond the page, so that the last page has no token.
 type searchPage[T any] struct {
@@ -124,6 +130,8 @@ func Violations[T any](b Browser, q SearchQuery, now int64, item func(repository
 		after = tagKey(nil, repository, tag)[1:]
 	}
 	v, p := b.v, searchPage[T]{query: q}
+	// counted is the coverage so far, and listed that up to the last item, after which the next page may start.
+	var counted, listed TagCoverage
 	v.usePrivateCache()
 	b.scanPullable(rangeTag, q.Scope, after, func(repository string, rest, value []byte) (skip, more bool) {
 		tag := TagItem{string(rest[:len(rest)-1]), &metav1.Tag{}}
@@ -132,11 +140,25 @@ func Violations[T any](b Browser, q SearchQuery, now int64, item func(repository
 				return none, false
 			}
 			rulings, _ := v.Rulings(repository, tag.Name, Digest(tag.GetDigest()), now) // the error is kept in v.err
+			counted.Tags++
 			if !slices.ContainsFunc(rulings, func(r Ruling) bool { return r.Standing == Unmet }) {
+				if slices.ContainsFunc(rulings, func(r Ruling) bool { return r.Standing == Pending || r.Unscanned || r.outdated }) {
+					counted.Unchecked++
+				}
 				return none, false
 			}
-			return item(repository, tag)
+			converted, found := item(repository, tag)
+			if found && len(p.Items) < q.Size {
+				listed = counted
+			}
+			return converted, found
 		})
 	})
+	if p.Next != "" && p.Next == p.last {
+		counted = listed
+	}
+	if q.Tags != nil {
+		*q.Tags = counted
+	}
 	return p.Page, v.err
 }

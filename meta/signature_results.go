@@ -272,7 +272,7 @@ func (t *change) wantExaminations(c *metav1.WantExaminations) (*metav1.Result, e
 	for _, w := range c.GetWanted() {
 		e, repository, d := w.GetExamination(), w.GetRepository(), Digest(w.GetDigest())
 		needed := e == metav1.Examination_EXAMINATION_SIGNATURES ||
-			(e == metav1.Examination_EXAMINATION_SCAN && t.awaitsScan(repository, d))
+			(e == metav1.Examination_EXAMINATION_SCAN && t.wantsScan(repository, d))
 		if key := wantedKey(e, repository, d); needed && t.manifest(repository, d) != nil && !t.has(key) {
 			t.put(key, &metav1.Wanted{Examination: e, Repository: repository, Digest: d.Bytes(), Asked: t.stamp(), Project: w.GetProject()})
 		}

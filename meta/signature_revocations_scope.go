@@ -9,22 +9,65 @@ import (
 
 // From version 12 on, a revocation also applies to the platforms of an index, to an image whose tag has moved, and to replication.
 
-// rangeRevokedChild keeps the rows of rangeChild for a revoked index that is deleted. Like a revocation, they outlive the repository.
+// rangeRevokedChild keeps the rows of rangeChild for a deleted index, which may be revoked at any later time. A row is deleted with its
+// child, unless the index is revoked by then. Like a revocation, it then outlives the repository.
 const rangeRevokedChild byte = 0x8b // name repository, digest child, digest index -> nothing
 
-// keepRevokedChildren records the children of a manifest that leaves its repository or the trash, if a revocation may apply to it.
-func (t *change) keepRevokedChildren(repository string, d Digest, row *metav1.Manifest) {
+// mayBeRevoked reports whether an index is revoked in some repository, or was part of a deleted index.
+func (r *rows) mayBeRevoked(repository string, index Digest) bool {
+	return len(r.revocations(metav1.Revoked_REVOKED_IMAGE, index.Bytes())) > 0 ||
+		r.hasPrefix(inRepository(nil, rangeRevokedChild, repository, index))
+}
+
+// maxDeletedIndexes limits the rows of one child that no revocation needs yet, so that they cannot crowd out those that one needs.
+const maxDeletedIndexes = 1000
+
+// countDeletedIndexes counts the rows of a child in rangeRevokedChild, up to maxDeletedIndexes.
+func (r *rows) countDeletedIndexes(repository string, child Digest) (n int) {
+	r.scan(inRepository(nil, rangeRevokedChild, repository, child), nil, func(_, _ []byte) bool {
+		n++
+		return n < maxDeletedIndexes
+	})
+	return n
+}
+
+// keepChildren records the children of a manifest that leaves its repository or the trash.
+func (t *change) keepChildren(l Life, d Digest, row *metav1.Manifest) {
 	if t.system.GetVersion() < version12 || len(row.GetChildren()) == 0 {
 		return
 	}
-	if len(t.revocations(metav1.Revoked_REVOKED_IMAGE, d.Bytes())) > 0 || t.hasPrefix(inRepository(nil, rangeRevokedChild, repository, d)) {
-		for _, child := range row.GetChildren() {
-			t.putEmpty(inRange(rangeRevokedChild, childKey(nil, repository, Digest(child), d)))
+	revoked := t.mayBeRevoked(l.Repository, d)
+	for _, child := range row.GetChildren() {
+		exists := t.has(inRepository(nil, rangeManifest, l.Repository, Digest(child))) || t.has(l.key(rangeHeld, Digest(child)))
+		if revoked || (exists && t.countDeletedIndexes(l.Repository, Digest(child)) < maxDeletedIndexes) {
+			t.putEmpty(inRange(rangeRevokedChild, childKey(nil, l.Repository, Digest(child), d)))
 		}
 	}
 }
 
-// deletedIndexes returns the deleted indexes that contained a manifest, if they were revoked or are still in the trash.
+// forgetIndexes deletes the rows in rangeRevokedChild of a platform that is neither live nor in the trash any more. A nested index keeps
+// its rows, because its platforms may remain.
+func (t *change) forgetIndexes(repository string, d Digest, row *metav1.Manifest) {
+	if t.system.GetVersion() < version12 || len(row.GetChildren()) > 0 {
+		return
+	}
+	prefix, n := inRepository(nil, rangeRevokedChild, repository, d), 0
+	t.scan(prefix, nil, func(k, _ []byte) bool {
+		t.forgetIndex(repository, k)
+		n++
+		return n < maxWalk
+	})
+}
+
+// forgetIndex deletes a row in rangeRevokedChild, unless a revocation may need it.
+func (t *change) forgetIndex(repository string, key []byte) {
+	_, digests := cutName(key[1:])
+	if _, index := cutDigest(digests); !t.mayBeRevoked(repository, Digest(index)) {
+		t.buf.del(key)
+	}
+}
+
+// deletedIndexes returns the deleted indexes that contained a manifest.
 func (ev *evaluator) deletedIndexes(d Digest) []Digest {
 	return walkRelatives(d, func(from Digest, n int) (indexes []Digest) {
 		for _, repository := range slices.Compact([]string{ev.repository, cmp.Or(ev.from, ev.repository)}) {

@@ -27,7 +27,10 @@ func TestRevokingAnIndexRevokesItsSignedPlatforms(t *testing.T) {
 }
 
 func TestARevocationOutlastsItsIndex(t *testing.T) {
-	for _, steps := range []string{"revoke delete", "revoke purge", "delete revoke", "delete revoke expire", "revoke purge rename"} {
+	for _, steps := range []string{
+		"revoke delete", "revoke purge", "delete revoke", "delete revoke expire", "revoke purge rename",
+		"delete expire revoke", "purge revoke", "purge rename revoke",
+	} {
 		t.Run(steps, func(t *testing.T) {
 			c := newAdmissionFixture(t, twoSigners+strings.Replace(signedPulls, "}", ` tags: "prod"}`, 1))
 			own, shared, repository := c.release("own"), c.release("shared"), app
@@ -63,6 +66,26 @@ func TestARevocationOutlastsItsIndex(t *testing.T) {
 				c.expect(c.promote(own, "a/other"), "denied", "revoked")
 			}
 		})
+	}
+}
+
+func TestAPlatformThatIsDeletedKeepsOnlyItsRevokedIndexes(t *testing.T) {
+	c := newAdmissionFixture(t, signedProd)
+	for _, revoked := range []bool{false, true} {
+		platform := c.image("platform")
+		index := c.indexOf(platform)
+		c.remove(index)
+		want := 0
+		if revoked {
+			c.must(c.revoke("IMAGE", index.Bytes(), ""))
+			want = 1
+		}
+		c.remove(platform)
+		c.wall += 8 * units.Day
+		c.must(c.text(`tidy {}`))
+		if got := c.rowsIn(rangeRevokedChild); got != want {
+			t.Errorf("got %d rows, want %d", got, want)
+		}
 	}
 }
 

@@ -277,7 +277,12 @@ func (w *trashSim) onlyClaimedIsHeld(v *View) {
 	}
 	for _, p := range w.values {
 		project := ProjectOf(p.Repository)
-		if limit := w.quotas[project].GetHeld(); limit > 0 && w.held[project] > limit && p.moved && !p.released && !p.uncertain && w.now < p.until && !w.keptAnyway(p) {
+		limit := w.quotas[project].GetHeld()
+		if w.tidied < w.doubled[project] {
+			limit *= 2
+		}
+		evictable := p.moved && !p.released && !p.uncertain && w.now < p.until && w.tidied >= p.frozenUntil
+		if limit > 0 && w.held[project] > limit && evictable && !w.keptAnyway(p) {
 			w.fail("%v stays in a trash that is beyond its quota", p)
 		}
 	}

@@ -32,6 +32,8 @@ type model struct {
 	quotas        map[string]*metav1.Quota
 	// frozen holds the end of each repository's freeze.
 	frozen map[string]int64
+	// doubled holds the time until which a freeze may double each project's trash limit.
+	doubled map[string]int64
 	// used and held are the live bytes and the trash of each project.
 	used, held map[string]int64
 }
@@ -77,12 +79,13 @@ type endedValue struct {
 func newModel() model {
 	return model{
 		repos: map[string]repoState{}, deleted: map[Life]repoState{}, had: map[inLife][]string{}, pins: map[inRepo]int64{}, touched: map[inRepo]int64{},
-		quotas: map[string]*metav1.Quota{}, frozen: map[string]int64{},
+		quotas: map[string]*metav1.Quota{}, frozen: map[string]int64{}, doubled: map[string]int64{},
 	}
 }
 
 func (m model) clone() model {
 	m.repos, m.deleted, m.had, m.quotas = maps.Clone(m.repos), maps.Clone(m.deleted), maps.Clone(m.had), maps.Clone(m.quotas)
+	m.doubled = maps.Clone(m.doubled)
 	m.pins, m.touched, m.frozen, m.values = maps.Clone(m.pins), maps.Clone(m.touched), maps.Clone(m.frozen), slices.Clone(m.values)
 	for i := range m.values {
 		m.values[i].with = maps.Clone(m.values[i].with)
@@ -224,6 +227,11 @@ func (w *trashSim) updateModel(v *View, c *metav1.Command) {
 		}
 		w.endedTags(as, was, is)
 		w.droppedManifests(as, was, is)
+	}
+	for repository, end := range w.frozen {
+		if w.tidied < end || c.GetSetFreeze().GetRepositories() == repository {
+			w.doubled[ProjectOf(repository)] = w.now + trashAfterFreeze
+		}
 	}
 	for i, p := range w.values {
 		if w.tidied < w.frozen[p.Repository] || c.GetSetFreeze().GetRepositories() == p.Repository {
@@ -502,11 +510,14 @@ func (w *trashSim) checkEvictions(v *View, project string) {
 			continue
 		}
 		row, _ := rowOf(v, p)
-		if spared = spared || row.Claims() && !w.keptAnyway(p); row.GetRelease() != metav1.Release_RELEASE_QUOTA {
+		if spared = spared || row.Claims() && !w.keptAnyway(p) && w.tidied >= p.frozenUntil; row.GetRelease() != metav1.Release_RELEASE_QUOTA {
 			continue
 		}
 		if limit := w.quotas[project].GetHeld(); spared || limit == 0 || w.held[project] <= limit {
 			w.fail("%v was evicted at %d of %d bytes; an older one stays: %t", p, w.held[project], limit, spared)
+		}
+		if w.now < w.frozen[p.Repository] {
+			w.fail("%v was evicted during a freeze", p)
 		}
 		if s := w.repos[p.Repository]; s.Life == p.Life && s.live[p.name] {
 			w.fail("%v was evicted, and its image is there", p)

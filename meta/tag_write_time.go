@@ -66,6 +66,12 @@ const JobCache = "cache"
 // JobImport is the value of HeaderJob in the requests of an import.
 const JobImport = "import"
 
+// HeaderImportedFrom carries HOST/REPOSITORY in the PUT of a tag that an import copies from a registry.
+const HeaderImportedFrom = "Pontoon-Imported-From"
+
+// ImportSourcePrefix precedes the value of HeaderImportedFrom in Provenance.source. No name of a remote starts with it.
+const ImportSourcePrefix = "//"
+
 // TagDeletionTime returns the wall time at which a tag was last deleted, or 0 if the tag exists or has no history.
 func (v *View) TagDeletionTime(repository, tag string) (int64, error) {
 	if v.tag(repository, tag) != nil {

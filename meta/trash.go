@@ -46,8 +46,8 @@ func (t trash) holdIfClaimed(repository string, d Digest, row *metav1.Manifest) 
 	if !t.tx.hasHistory() {
 		return
 	}
-	t.tx.keepRevokedChildren(repository, d, row)
 	l := t.tx.life(repository)
+	t.tx.keepChildren(l, d, row)
 	if t.tx.cause.GetForEver() {
 		t.tx.claimants(l, d, func(v Value) bool {
 			t.release(v, metav1.Release_RELEASE_EMPTIED)
@@ -57,6 +57,7 @@ func (t trash) holdIfClaimed(repository string, d Digest, row *metav1.Manifest) 
 		t.addEntry(l, "", t.tx.valueOf(repository, &metav1.Tag{Digest: d.Bytes(), Pushed: row.GetPushed()}), t.tx.cause.GetEnding())
 	}
 	if !t.tx.hasPrefix(l.key(rangeClaim, d)) {
+		t.tx.forgetIndexes(repository, d, row)
 		return
 	}
 	held := t.tx.packManifest(repository, d, row)
@@ -113,6 +114,21 @@ func (t trash) unhold(l Life, d Digest) (work int) {
 		t.enqueue(l, Digest(child))
 	}
 	return manifestCost(held.GetManifest())
+}
+
+// expire deletes a manifest that has lost its last claim from the trash, and returns the work done.
+func (t trash) expire(l Life, d Digest) (work int) {
+	held := t.tx.held(l, d)
+	if held == nil {
+		return 0
+	}
+	t.tx.keepSignatures(l.Repository, d, held.GetVouched())
+	t.tx.keepChildren(l, d, held.GetManifest())
+	inLaterLife := t.tx.life(l.Repository) != l && t.tx.has(t.tx.life(l.Repository).key(rangeHeld, d))
+	if !inLaterLife && !t.tx.has(inRepository(nil, rangeManifest, l.Repository, d)) {
+		t.tx.forgetIndexes(l.Repository, d, held.GetManifest())
+	}
+	return t.unhold(l, d)
 }
 
 // claimEnded schedules a check of a manifest that lost a claim, if the manifest is in the trash.

@@ -1,6 +1,7 @@
 package meta
 
 import (
+	"bytes"
 	"cmp"
 	"encoding/binary"
 
@@ -14,6 +15,9 @@ import (
 // The images that garbage collection deleted are queued too, and their signatures and SBOMs behind them. No user deleted
 // them, so they must not fill the trash until pushes are rejected. Those that no tag claims are evicted first, so that build
 // output does not displace the images for a rollback.
+//
+// An entry that a freeze keeps leaves the queue until the freeze no longer keeps it. The project's limit is doubled meanwhile, so that
+// such entries do not displace the newer ones.
 
 // maxClaimsChecked limits the claims that evictable reads, because a tag may alternate between two images all day.
 const maxClaimsChecked = 32
@@ -58,12 +62,30 @@ func (t trash) unrestorable(l Life, d Digest) bool {
 	return !t.tx.has(l.key(rangeHeld, d)) && (t.tx.life(l.Repository) != l || t.tx.manifest(l.Repository, d) == nil)
 }
 
-// evict removes a history entry from the queue, and releases its claim if its manifest is evictable.
+// queuedValue reads the history entry of a key in rangeMoved.
+func (r *rows) queuedValue(key []byte) Value {
+	_, position := cutName(key[1:])
+	return r.formerValue(bytes.TrimPrefix(position, evictFirstPrefix)[8:])
+}
+
+// evict removes a history entry from the queue, and releases its claim if its manifest is evictable and no freeze keeps it.
 func (t trash) evict(v Value) {
-	if t.evictable(v.Life, Digest(v.GetDigest())) {
+	key := movedKey(v.Life, v.Key, v.FormerValue)
+	switch until := t.tx.trashFrozenUntil(v.Repository, v.GetEnded()); {
+	case !t.evictable(v.Life, Digest(v.GetDigest())):
+		t.tx.del(key)
+	case until != 0:
+		t.tx.del(key)
+		t.tx.putEmpty(dueKey(until, key))
+	default:
 		t.release(v, metav1.Release_RELEASE_QUOTA)
-	} else {
-		t.tx.del(movedKey(v.Life, v.Key, v.FormerValue))
+	}
+}
+
+// requeue queues a history entry that a freeze has kept, unless its claim has ended.
+func (t trash) requeue(key []byte) {
+	if v := t.tx.queuedValue(key); v.Claims() {
+		t.tx.putEmpty(movedKey(v.Life, v.Key, v.FormerValue))
 	}
 }
 

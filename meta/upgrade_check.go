@@ -1,6 +1,7 @@
 package meta
 
 import (
+	"context"
 	"fmt"
 	"slices"
 	"strings"
@@ -13,15 +14,17 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// upgradeChecks has a row for each way in which a command version revokes, denies or reassigns something in the existing state.
-var upgradeChecks = []struct {
+type upgradeCheck struct {
 	// version is the command version that has the effect. The check runs below it.
 	version uint32
 	// find returns the names of the affected objects. now is the wall time.
 	find func(v *View, now int64) []string
 	// effect continues "finalizing the upgrade", and advice says how to avoid it.
 	effect, advice string
-}{
+}
+
+// upgradeChecks has a row for each way in which a command version revokes, denies or reassigns something in the existing state.
+var upgradeChecks = []upgradeCheck{
 	{version10, (*View).imagesFailingStricterPolicies, "makes policies stricter for these images",
 		"push or scan them again, and attach their VEX documents in the same repository"},
 	{version11, (*View).robotsWithReusedSecrets, "revokes the secrets of these robots, because they were revoked before",
@@ -50,10 +53,11 @@ var upgradeChecks = []struct {
 		"sign them with a valid key, or delete them"},
 	{version12, (*View).imagesDeniedToReaders, "denies pulls and promotions of these images to clients that may not push to the source",
 		"sign, rebuild or exempt them there, or give push permission to the clients that promote them"},
+	{version12, (*View).cachesToEnforce, "makes registry-wide policies deny pulls in these caches, whose source a project controls",
+		"exclude them from the policies, or let a registry-wide admin configure them with a registry-wide remote"},
 	{version12, (*View).repositoriesKeepingFormerTags, "makes retention keep the former images of protected tags in these repositories",
 		"allow the deletion of tags that move with each build"},
-	{version12, (*View).namesWithoutAccounts, "cannot reserve these names, which have roles that a new LDAP entry would inherit",
-		"remove the roles of users who have left or were renamed (current users of the directory or the htpasswd file need no change)"},
+	{version12, (*View).ExpiringAutomations, "stops these objects, whose creators no longer log in by single sign-on", SignOnAdvice},
 	{NewestVersion, (*View).storedOptions, "enables these options, which an older node stored and ignored",
 		"save the objects again without them"},
 }
@@ -68,8 +72,29 @@ func (f UpgradeFinding) String() string { return f.Message + ": " + f.Advice }
 
 // CheckUpgrade returns what raising the command version to NewestVersion would revoke, deny or reassign at the wall time now. It
 // reads nothing if the cluster has that version. Otherwise it can take seconds in a large registry.
-func (v *View) CheckUpgrade(now int64) (findings []UpgradeFinding, err error) {
-	for _, check := range upgradeChecks {
+func (v *View) CheckUpgrade(now int64) ([]UpgradeFinding, error) { return v.CheckUpgradeWith(now, nil) }
+
+// CurrentUsers returns the isCurrent argument for one call of CheckUpgradeWith.
+type CurrentUsers func(ctx context.Context) func(subject string) bool
+
+// For calls c, or returns nil if c is nil.
+func (c CurrentUsers) For(ctx context.Context) func(subject string) bool {
+	if c == nil {
+		return nil
+	}
+	return c(ctx)
+}
+
+// CheckUpgradeWith is like CheckUpgrade for a node that knows its htpasswd file and its directory. isCurrent reports whether they have
+// a user. It may be nil.
+func (v *View) CheckUpgradeWith(now int64, isCurrent func(subject string) bool) (findings []UpgradeFinding, err error) {
+	vacated := upgradeCheck{
+		version: version12,
+		find:    func(v *View, _ int64) []string { return v.namesWithoutUsers(isCurrent) },
+		effect:  "cannot reserve these names, which have roles that a new LDAP entry would inherit",
+		advice:  "remove the roles of users who have left or were renamed, and check that the directory responds",
+	}
+	for _, check := range append(slices.Clip(upgradeChecks), vacated) {
 		if v.system.GetVersion() >= check.version {
 			continue
 		}
@@ -174,15 +199,17 @@ func (v *View) rulesDeletingSomeTags(int64) (names []string) {
 	return names
 }
 
-// namesWithoutAccounts returns the users who have a role but no account, if LDAP is in use. Versions below 12 deleted the account
+// namesWithoutUsers returns the names that have a role but no user, if LDAP is in use. Versions below 12 deleted the account
 // of a user who left or was renamed.
-func (v *View) namesWithoutAccounts(int64) []string {
+func (v *View) namesWithoutUsers(isCurrent func(subject string) bool) []string {
 	access := v.Access()
 	isLDAP := func(subject string) bool { return access.Account(subject).GetSource() == policy.SourceLDAP }
 	if !slices.ContainsFunc(access.Accounts(), isLDAP) {
 		return nil
 	}
-	return slices.DeleteFunc(v.rules.NamedUsers(), access.hasUser)
+	return slices.DeleteFunc(v.rules.NamedUsers(), func(subject string) bool {
+		return access.hasUser(subject) || (isCurrent != nil && isCurrent(subject))
+	})
 }
 
 // storedOptions returns the options in rules that are newer than the cluster version. See CheckOptions.

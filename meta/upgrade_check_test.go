@@ -130,9 +130,11 @@ func TestProjectAdminsKeepTheirEarlierRetentionRules(t *testing.T) {
 	} {
 		t.Run(fmt.Sprint(c.version, c.patterns), func(t *testing.T) {
 			l := newTimeline(t)
-			l.do(fmt.Sprintf(`raise_version {version: %d}`, c.version), annAdminOfAAndB, c.by+keepRuleFor(c.patterns), raiseTo12)
+			l.do(fmt.Sprintf(`raise_version {version: %d}`, c.version), annAdminOfAAndB, c.by+keepRuleFor(c.patterns))
+			restored := l.back(raiseTo12)
 			change := strings.NewReplacer("{policy", "{revision: 1 policy", `tags: "*"`, `tags: "v*"`)
 			l.expect(c.want, byAnn+change.Replace(keepRuleFor(c.patterns)))
+			restored.expect(c.want, byAnn+change.Replace(keepRuleFor(c.patterns)))
 		})
 	}
 }

@@ -23,22 +23,23 @@ func (t *txn) finalizeUpgrade(c *metav1.RaiseVersion) (*metav1.Result, error) {
 	if err != nil || previous >= version11 || c.GetVersion() < version12 {
 		return result, err
 	}
-	t.delegateEarlierRules(previous)
+	if names := t.earlierDelegatedRules(t.rules, previous); len(names) > 0 {
+		s := t.retentionState()
+		s.DelegatedRules = append(s.DelegatedRules, names...)
+		t.put(retentionStateKey(""), s)
+	}
 	return result, t.applyControls(t.takenOverProtections(t.rules))
 }
 
-// delegateEarlierRules lets project admins keep control of the retention rules that they may have set.
-func (t *txn) delegateEarlierRules(previous uint32) {
-	s := t.retentionState()
-	for _, rule := range t.retentionPolicy().GetRules() {
-		if mayBeDelegated(rule, previous) && haveProjectAdmins(t.rules, rule.GetRepositories()) {
-			s.DelegatedRules = append(s.DelegatedRules, retention.FullName(rule))
+// earlierDelegatedRules returns the sorted names of the retention rules that project admins may have set at the previous version.
+func (r *rows) earlierDelegatedRules(rules *policy.Rules, previous uint32) (names []string) {
+	for _, rule := range r.retentionPolicy().GetRules() {
+		if previous < version11 && mayBeDelegated(rule, previous) && haveProjectAdmins(rules, rule.GetRepositories()) {
+			names = append(names, retention.FullName(rule))
 		}
 	}
-	if len(s.GetDelegatedRules()) > 0 {
-		slices.Sort(s.DelegatedRules)
-		t.put(retentionStateKey(""), s)
-	}
+	slices.Sort(names)
+	return names
 }
 
 // mayBeDelegated reports whether a version stores such a rule in the registry's policy even if a project admin sets it.

@@ -2,7 +2,9 @@ package meta
 
 import (
 	"slices"
+	"strings"
 
+	"github.com/pontoon-registry/pontoon/meta/policy"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
@@ -21,9 +23,25 @@ func (a Access) HtpasswdLine(subject, node string) string {
 	return lookup[metav1.SecretName](a.r, addName(htpasswdUserKey(subject), node)).GetId()
 }
 
+// HtpasswdRecorded reports whether any node has recorded a user's line or its removal. It leaves a store error to View.Err.
+func (a Access) HtpasswdRecorded(subject string) bool { return a.r.hasPrefix(htpasswdUserKey(subject)) }
+
+// EarlierTokenUsers returns the users without an identity provider who have a personal token that may be from before version 12.
+func (v *View) EarlierTokenUsers() (subjects []string, err error) {
+	err = v.Access().EachSecret("", func(s SecretItem) bool {
+		isToken := strings.HasPrefix(s.Subject, policy.KindUser) && !s.Password() && s.GetSource() == ""
+		isEarlier := v.system.GetVersion() < version12 || s.GetCreated().GetIndex() <= v.system.GetUpgradeIndex()
+		if isToken && isEarlier && !s.Ended(v.WallTime()) {
+			subjects = append(subjects, s.Subject)
+		}
+		return true
+	})
+	return slices.Compact(subjects), err
+}
+
 // hasHtpasswdRoles reports whether the roles of a name belong to a present or former user of an htpasswd file.
 func (a Access) hasHtpasswdRoles(subject string) bool {
-	return a.rules.Names(subject) && a.r.hasPrefix(htpasswdUserKey(subject))
+	return a.rules.Names(subject) && a.HtpasswdRecorded(subject)
 }
 
 // noteHtpasswdUser records a user's line or its removal. A removal ties the personal tokens to the line, until the same node has

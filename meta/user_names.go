@@ -37,11 +37,6 @@ func (a Access) Identities() error { return needsVersion(version12, a.system) }
 
 func (t accounts) tracksNames() bool { return t.tx.system.GetVersion() >= version12 }
 
-// hasNamedUsers reports whether any name may be reserved.
-func (r *rows) hasNamedUsers() bool {
-	return r.hasPrefix(prefixKey(nil, rangeAccount)) || r.hasPrefix(prefixKey(nil, rangeNamePeriod))
-}
-
 // namePeriods returns the periods of a name that have ended, oldest first.
 func (r *rows) namePeriods(subject string) (periods []*metav1.NamePeriod) {
 	r.scan(nameKey(nil, rangeNamePeriod, subject), nil, func(k, value []byte) bool {

@@ -103,7 +103,7 @@ func (a Access) creatorRights(m *metav1.WebhookMaker, repositories string) (poli
 	if m.GetGone() {
 		err = unauthenticated("%s was removed", id.Subject)
 	}
-	if err := cmp.Or(err, a.checkExternalLogin(&id)); err != nil {
+	if err := cmp.Or(err, a.checkExternalLogin(&id), a.checkSignOn(m)); err != nil {
 		return a.rules.For(policy.Identity{Subject: policy.Anonymous}, nil), err
 	}
 	rights := a.rules.For(id, m.GetLimit())

@@ -108,6 +108,8 @@ type Config struct {
 	HasUser func(name string) bool
 	// HtpasswdUsers returns the Users that are not local users, so that a page need not read all users. It may be nil.
 	HtpasswdUsers func() []string
+	// CurrentUsers is used by the upgrade check. It may be nil.
+	CurrentUsers meta.CurrentUsers
 	// LocalUsers is nil if the node has no logins of its own.
 	LocalUsers LocalUsers
 	// LocalLoginsDisabled is auth.local.disabled.

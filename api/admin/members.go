@@ -27,6 +27,7 @@ type memberService struct {
 	members    Members
 	membership Membership
 	ledger     meta.Ledger
+	users      meta.CurrentUsers
 }
 
 func (m *memberService) ListMembers(ctx context.Context, _ *adminv1.ListMembersRequest) (*adminv1.ListMembersResponse, error) {
@@ -75,7 +76,7 @@ func (m *memberService) FinalizeUpgrade(
 func (m *memberService) checkUpgrade(ctx context.Context) (*adminv1.FinalizeUpgradeResponse, error) {
 	out := &adminv1.FinalizeUpgradeResponse{}
 	return out, m.ledger.View(ctx, meta.Read{}, func(v *meta.View) error {
-		findings, err := v.CheckUpgrade(time.Now().UnixNano())
+		findings, err := v.CheckUpgradeWith(time.Now().UnixNano(), m.users.For(ctx))
 		for _, f := range findings {
 			out.Warnings = append(out.Warnings, f.Message)
 		}

@@ -271,7 +271,7 @@ func warnOfPolicies(_ context.Context, p *objectPlan) error {
 	if proto.Size(changed) == 0 {
 		return nil
 	}
-	warnings, _, err := policyWarnings(p.view.View, changed)
+	warnings, _, err := policyWarnings(p.view.View, "", changed)
 	p.warn(warnings...)
 	return err
 }

@@ -22,6 +22,7 @@ type Sides interface {
 // ResumePlanner is implemented by the Members of a node that can detect an outdated state.
 type ResumePlanner interface {
 	// PlanResume returns the command that discards the cluster's other histories and describes what that loses, or nil if it has none.
+	// loss is empty if the command only ends a pause.
 	PlanResume(context.Context) (_ *metav1.ResumeWebhooks, loss string, err error)
 }
 
@@ -120,7 +121,8 @@ func (r resumeService) ResumeCluster(ctx context.Context, req *adminv1.ResumeClu
 	if err != nil {
 		return nil, err
 	}
-	if cause != "" && !req.GetDiscardNewer() {
+	losesNothing := resume != nil && loss == ""
+	if cause != "" && !req.GetDiscardNewer() && !losesNothing {
 		return nil, meta.Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_CLUSTER,
 			"the cluster is outdated, and resuming it loses %s. `pontoon status` says how to avoid that. "+
 				"To accept the loss, run `pontoon cluster resume --discard-newer`", loss)

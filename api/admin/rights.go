@@ -39,7 +39,7 @@ func newServices(c Config) []service {
 		serve(adminv1connect.NewIdentityServiceHandler)(identityService{newAccessService(c)}),
 		serve(adminv1connect.NewJoinTokenServiceHandler)(joinTokenService{c.Ledger, c.NewJoinToken}),
 		serve(adminv1connect.NewLockServiceHandler)(&lockService{c.Ledger}),
-		serve(adminv1connect.NewMemberServiceHandler)(&memberService{c.Members, c.Membership, c.Ledger}),
+		serve(adminv1connect.NewMemberServiceHandler)(&memberService{c.Members, c.Membership, c.Ledger, c.CurrentUsers}),
 		serve(adminv1connect.NewMirrorServiceHandler)(newMirrorService(c)),
 		serve(adminv1connect.NewMirrorUpdateServiceHandler)(newMirrorUpdateService(c)),
 		serve(adminv1connect.NewObjectServiceHandler)(newObjectService(c)),

@@ -141,13 +141,14 @@ func (s securityService) ListViolations(ctx context.Context, req *adminv1.ListVi
 	out, now, filter := &adminv1.ListViolationsResponse{}, time.Now().UnixNano(), &adminv1.ListVerdictsRequest{Severity: req.GetSeverity()}
 	return out, s.search(ctx, req, func(v callerView, start startSearch, severity metav1.Severity) (readErr error) {
 		q := start()
+		q.Tags = &meta.TagCoverage{}
 		page, err := meta.Violations(v.Browse(v.rights), q, now, func(repository string, tag meta.TagItem) (*adminv1.TagVerdict, bool) {
 			line, err := tagVerdict(v.View, repository, tag.Name, meta.Digest(tag.GetDigest()), now)
 			readErr = cmp.Or(readErr, err)
 			return line, matchesVerdictFilter(filter, severity, line)
 		})
 		out.Tags, out.NextPageToken, out.Unfinished = page.Items, page.Next, page.Unfinished
-		out.Access = v.accessTo(q.Scope)
+		out.Access, out.Covered, out.Unchecked = v.accessTo(q.Scope), q.Tags.Tags, q.Tags.Unchecked
 		return cmp.Or(err, readErr)
 	})
 }
@@ -155,7 +156,7 @@ func (s securityService) ListViolations(ctx context.Context, req *adminv1.ListVi
 func scannedImageOf(image meta.FoundImage) *adminv1.ScannedImage {
 	out := &adminv1.ScannedImage{
 		Repository: image.Repository, Digest: image.Digest.String(), Tags: image.Tags, Truncated: image.Truncated, Platform: image.Platform,
-		Outcome: worstOutcome(image.Reports), Findings: map[string]int32{}, More: image.More,
+		Outcome: worstOutcome(image), Findings: map[string]int32{}, More: image.More,
 		Encrypted: slices.ContainsFunc(image.Reports, meta.IsEncryptedReport), LastPull: timestampOf(image.LastPull),
 	}
 	for _, index := range image.Indexes {
@@ -180,14 +181,15 @@ func scannedImageOf(image meta.FoundImage) *adminv1.ScannedImage {
 	return out
 }
 
-// worstOutcome summarizes the reports of an image's scanners. A scanner that does not support the image counts only if
-// none does.
-func worstOutcome(reports []*metav1.Report) string {
+// worstOutcome summarizes the reports of an image's scanners.
+func worstOutcome(image meta.FoundImage) string {
+	if image.IsUnsupported() {
+		return outcomeName(metav1.ScanOutcome_SCAN_OUTCOME_UNSCANNABLE)
+	}
 	for _, outcome := range []metav1.ScanOutcome{
-		metav1.ScanOutcome_SCAN_OUTCOME_FAILED, metav1.ScanOutcome_SCAN_OUTCOME_UNSPECIFIED,
-		metav1.ScanOutcome_SCAN_OUTCOME_DONE, metav1.ScanOutcome_SCAN_OUTCOME_UNSCANNABLE,
+		metav1.ScanOutcome_SCAN_OUTCOME_FAILED, metav1.ScanOutcome_SCAN_OUTCOME_UNSPECIFIED, metav1.ScanOutcome_SCAN_OUTCOME_DONE,
 	} {
-		if slices.ContainsFunc(reports, func(r *metav1.Report) bool { return r.GetOutcome() == outcome }) {
+		if slices.ContainsFunc(image.Reports, func(r *metav1.Report) bool { return r.GetOutcome() == outcome }) {
 			return outcomeName(outcome)
 		}
 	}

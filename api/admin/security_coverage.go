@@ -34,6 +34,7 @@ type overview struct {
 // overview reads scan results that are not in memory until a deadline.
 func (v callerView) overview(q meta.OverviewQuery, deadline time.Time) (overview, error) {
 	read := 0
+	q.Now = time.Now().UnixNano()
 	q.Spent = func() bool {
 		read++
 		return read > minExamined && time.Now().After(deadline)
@@ -44,6 +45,6 @@ func (v callerView) overview(q meta.OverviewQuery, deadline time.Time) (overview
 	}
 	return overview{o, &adminv1.ScanCoverage{
 		Images: o.Totals.Images, Unscanned: o.Totals.Unscanned, Unsupported: o.Totals.Unsupported, Truncated: o.Totals.Truncated,
-		Incomplete: o.Incomplete, Access: v.accessTo(q.Scope),
+		Outdated: o.Outdated, Incomplete: o.Incomplete, Access: v.accessTo(q.Scope),
 	}}, nil
 }

@@ -160,7 +160,7 @@ func tagSummary(v *meta.View, repository, tag string, d meta.Digest, now int64) 
 	sum, err := v.Summary(repository, d, now)
 	out := &adminv1.TagVerdict{
 		Repository: repository, Tag: tag, Digest: d.String(), Signed: sum.Signatures, Signers: sum.Signers,
-		Platforms: int32(sum.Platforms), Scanned: int32(sum.Scanned), Findings: map[string]int32{},
+		Platforms: int32(sum.Platforms), Scanned: int32(sum.Scanned), Outdated: int32(sum.Outdated), Findings: map[string]int32{},
 	}
 	for severity, n := range sum.Findings {
 		if n > 0 {

@@ -27,7 +27,7 @@ func TestAPolicyWarnsOfACacheThatItDoesNotProtect(t *testing.T) {
 	for _, denies := range []bool{false, true} {
 		rule := &metav1.Requirement{Name: "signed", Repositories: []string{"**"}, RefusePulls: denies}
 		err := f.ledger.View(t.Context(), meta.Read{}, func(v *meta.View) error {
-			warnings, _, err := policyWarnings(v, &metav1.VerdictPolicy{Requirements: []*metav1.Requirement{rule}})
+			warnings, _, err := policyWarnings(v, "", &metav1.VerdictPolicy{Requirements: []*metav1.Requirement{rule}})
 			if (len(warnings) == 0) != denies {
 				t.Errorf("%v: got %q", rule, warnings)
 			}

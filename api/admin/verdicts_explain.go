@@ -30,6 +30,8 @@ type explanation struct {
 	now         int64
 	minSeverity metav1.Severity
 	listed      int
+	// wantedScans are the scans that the tag move would wait for, and that nobody has requested.
+	wantedScans []*metav1.Wanted
 	described   advisories
 	throttle    func() error
 }
@@ -52,7 +54,7 @@ func (s verdictService) ExplainVerdict(ctx context.Context, req *adminv1.Explain
 		tag = req.GetReference()
 	}
 	e.tag = tag
-	return e.out, viewAsCaller(ctx, s.ledger, e.repository, func(v callerView) (err error) {
+	err = viewAsCaller(ctx, s.ledger, e.repository, func(v callerView) (err error) {
 		if e.image, err = v.resolveExisting(e.repository, req.GetReference()); err != nil {
 			return err
 		}
@@ -70,6 +72,14 @@ func (s verdictService) ExplainVerdict(ctx context.Context, req *adminv1.Explain
 			e.addReferrers(),
 		)
 	})
+	if err == nil && len(e.wantedScans) > 0 {
+		// Nothing else scans an unused image, so a caller that polls would wait forever. Its next call repeats a failed request.
+		_, _ = s.ledger.Propose(ctx, &metav1.Command{
+			Envelope: &metav1.Envelope{Actor: &metav1.Actor{Name: "system:gates", Method: "system"}},
+			Kind:     &metav1.Command_WantExaminations{WantExaminations: &metav1.WantExaminations{Wanted: e.wantedScans}},
+		})
+	}
+	return e.out, err
 }
 
 // resolveExisting is like resolve, but requires the repository to have the manifest. Reports are stored by digest alone,
@@ -95,6 +105,11 @@ func (e *explanation) checkTagMove(tag string) error {
 		return err
 	case rejection.Kind == metav1.Kind_KIND_PENDING:
 		e.out.Standing, e.out.Refusal = pending, rejection.Message
+		wanted, err := e.Unasked(rejection)
+		e.wantedScans = slices.DeleteFunc(wanted, func(w *metav1.Wanted) bool {
+			return w.GetExamination() != metav1.Examination_EXAMINATION_SCAN
+		})
+		return err
 	default:
 		e.out.Standing, e.out.Refusal = unmet, rejection.Message
 	}

@@ -69,7 +69,7 @@ func (s verdictService) setPolicy(
 				return invalid(metav1.Noun_NOUN_VERDICT, "signer %s: %v", signer.GetName(), err)
 			}
 		}
-		out.Warnings, out.RuleWarnings, err = policyWarnings(v.View, p)
+		out.Warnings, out.RuleWarnings, err = policyWarnings(v.View, project, p)
 		if err != nil || originOf(ctx).fromConsole {
 			return err
 		}
@@ -117,7 +117,7 @@ func verdictRules(p *metav1.VerdictPolicy) (all []verdictRule) {
 
 // policyWarnings returns warnings about rules that would let images pass unchecked. ineffective repeats the warnings about rules
 // that may have no effect.
-func policyWarnings(v *meta.View, p *metav1.VerdictPolicy) (out []string, ineffective []*adminv1.RuleWarning, err error) {
+func policyWarnings(v *meta.View, project string, p *metav1.VerdictPolicy) (out []string, ineffective []*adminv1.RuleWarning, err error) {
 	warn := func(r verdictRule, text string) {
 		_, isGate := r.(*metav1.Gate)
 		out = append(out, text)
@@ -130,16 +130,27 @@ func policyWarnings(v *meta.View, p *metav1.VerdictPolicy) (out []string, ineffe
 		}
 	}
 	caches, readErr := v.Proxies().All()
+	ofOperator := slices.DeleteFunc(slices.Clone(caches), func(c *metav1.Proxy) bool {
+		ofProject, _ := v.Proxies().OfProject(c) // the next read returns the error again
+		return ofProject
+	})
+	warningCaches := func(r verdictRule) []*metav1.Proxy { // a registry-wide rule denies pulls in the others
+		if project == "" && !strings.Contains(r.GetName(), "/") {
+			return ofOperator
+		}
+		return caches
+	}
 	scanners, scannersErr := v.Scanners()
 	if err := cmp.Or(err, readErr, scannersErr); err != nil {
 		return nil, nil, err
 	}
 	for _, g := range p.GetGates() {
-		if text := cmp.Or(failOpenWarning(g, caches), coverageWarning(g, scanners)); text != "" {
+		if text := cmp.Or(failOpenWarning(g, warningCaches(g)), coverageWarning(g, scanners)); text != "" {
 			out = append(out, text)
 		}
 	}
 	for _, r := range p.GetRequirements() {
+		caches := warningCaches(r)
 		i := slices.IndexFunc(caches, func(c *metav1.Proxy) bool { return ruleOverlaps(r, c.GetRepositories()) })
 		if i >= 0 && !r.GetRefusePulls() {
 			out = append(out, fmt.Sprintf("signature policy %s only warns in the pull-through cache %s, where only pulls are checked. "+
@@ -190,8 +201,17 @@ func ruleOverlaps(r verdictRule, pattern string) bool {
 		slices.ContainsFunc(r.GetRepositories(), func(own string) bool { return policy.Covers([]string{pattern}, own) })
 }
 
-// coverageWarning returns a warning if a scanner of a gate's repositories cannot report unsupported images, and otherwise "".
+// coverageWarning returns a warning if some of a gate's repositories have no scanner that reports unsupported images, and otherwise "".
 func coverageWarning(g *metav1.Gate, scanners []*metav1.Scanner) string {
+	assessesAll := func(s *metav1.Scanner) bool {
+		omits := func(pattern string) bool {
+			return len(s.GetRepositories()) > 0 && !policy.Covers(s.GetRepositories(), pattern)
+		}
+		return meta.AssessesSystems(s.GetProgram()) && !slices.ContainsFunc(g.GetRepositories(), omits)
+	}
+	if slices.ContainsFunc(scanners, assessesAll) {
+		return ""
+	}
 	for _, s := range scanners {
 		applies := len(s.GetRepositories()) == 0 ||
 			slices.ContainsFunc(s.GetRepositories(), func(pattern string) bool { return ruleOverlaps(g, pattern) })

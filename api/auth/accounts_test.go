@@ -2,10 +2,18 @@ package auth
 
 import (
 	"errors"
+	"fmt"
 	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/kv"
+	"github.com/pontoon-registry/pontoon/meta/metatest"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
 func TestMoveEndsTheFormerLogin(t *testing.T) {
@@ -240,6 +248,115 @@ func TestRolesOfAFormerHtpasswdUserStayReserved(t *testing.T) {
 				l.do(c.decision)
 				d.wantPull(as("ann", "a"), c.want)
 			})
+		})
+	}
+}
+
+func newLedgerAtVersion11(t *testing.T) *ledger {
+	must := func(err error) {
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	store, err := kv.OpenMemory()
+	must(err)
+	state, err := meta.Open(store)
+	must(err)
+	first := metatest.Command(t, "init_cluster {cluster_id: 'solo' epoch: 'e' incarnation: 1 version: 11}")
+	data, err := proto.Marshal(&metav1.Entry{Format: 1, Commands: []*metav1.Command{first}})
+	must(err)
+	_, err = state.Apply([]meta.LogEntry{{Index: 1, Term: 1, Data: data}})
+	must(errors.Join(err, state.Close()))
+	solo, err := meta.NewSolo(store, metatest.Now)
+	must(err)
+	t.Cleanup(func() { must(errors.Join(solo.Close(), store.Close())) })
+	must(solo.Configure(t.Context(), meta.DefaultSettings()))
+	return &ledger{Solo: solo, t: t}
+}
+
+func TestTokensOfUsersWhoLeftBeforeTheUpgradeEnd(t *testing.T) {
+	for name, wait := range map[string]time.Duration{"namesake at once": 0, "namesake later": time.Minute} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				l, ben := newLedgerAtVersion11(t), entry(t, "ben", "ben")
+				token := func(user string) string { return basic(user, l.issue("user:"+user, "")) }
+				leaver, elsewhere := token("ann"), token("cat")
+				d := l.newNodeWithFile(t, "n1", file(t, ben)).run()
+				time.Sleep(time.Second)
+				other := l.newNodeWithFile(t, "n2", file(t, ben+entry(t, "cat", "cat"))).run()
+				time.Sleep(time.Minute + time.Second)
+				l.do("raise_version {version: 12}")
+				early := token("dan")          // created before the user is added
+				l.do("add_pulls {lost: true}") // as after a crash
+				l.newNodeWithFile(t, "n3", file(t, ben)).run()
+				time.Sleep(wait)
+				rewrite(t, d.cfg.Path, ben+entry(t, "ann", "namesake")+entry(t, "dan", "dan"))
+				time.Sleep(flushInterval)
+				d.wantPull(leaver, "create a new token")
+				time.Sleep(time.Minute)
+				other.wantPull(elsewhere, "yes")
+				d.wantPull(early, "yes")
+				d.wantPull(token("ann"), "yes")
+			})
+		})
+	}
+}
+
+func TestTheUpgradeCheckKnowsTheFileAndTheDirectory(t *testing.T) {
+	withProviders(t, func(d *testNode, _ *ledger, w *fakeProviders) {
+		l := newLedgerAtVersion11(d.t)
+		l.do("note_account {subject: 'user:eve' account {source: 'ldap' id: 'e'}}")
+		l.do(`apply_policy {sections: 'rules' policy {rules {name: 'r' role: 'viewer' repositories: '**'
+			who: ['user:ben', 'user:dan', 'user:gone', 'user:gil@corp.test']}}}`)
+		v := l.State().View()
+		defer v.Close()
+		for fault, want := range map[error]string{nil: "inherit: user:gone: ", ErrUnavailable: "inherit: user:dan, user:gone: "} {
+			w.fault = fault
+			findings, err := v.CheckUpgradeWith(0, d.CurrentUsers(d.t.Context()))
+			d.expect(findings, want)
+			d.expect(err, "nil")
+		}
+	})
+}
+
+func TestWebhooksOfAnInactiveSingleSignOnUserStopAfterAWarning(t *testing.T) {
+	const day = 24 * time.Hour
+	for _, finalized := range []bool{true, false} {
+		withProviders(t, func(d *testNode, _ *ledger, _ *fakeProviders) {
+			l, gil := newLedgerAtVersion11(d.t), &Person{"gil", "1", []string{"dev"}}
+			d.cfg.Ledger = l
+			l.do(`apply_policy {sections: 'rules' policy {rules {name: 'r' who: 'group:dev' role: 'admin' repositories: '**'}}}`)
+			d.exchange(idToken("", gil))
+			state := func() (text string) {
+				l.do("tidy {}")
+				v := l.State().View()
+				defer v.Close()
+				all, _ := v.Automations("")
+				findings, _ := v.CheckUpgrade(v.WallTime())
+				return fmt.Sprint(v.Access().CheckCreator(all[0]), "; ", d.checkSignOns(d.t.Context()), "; ", findings)
+			}
+			v := l.State().View()
+			l.do(fmt.Sprintf(`envelope {actor {subject: 'user:gil' source: 'corp' issued: %d}}
+				create_webhook {webhook {name: 'w' repositories: '**'}}`, meta.LoginGeneration(v.Access().Account("user:gil"))))
+			v.Close()
+			if finalized {
+				l.do("raise_version {version: 12}")
+			}
+			time.Sleep(30 * day)
+			d.expect(state(), "<nil>; <nil>; []")
+			time.Sleep(day)
+			if finalized {
+				d.expect(state(), "<nil>; replication rules or webhooks will stop")
+			}
+			d.expect(state(), "of user:gil (days left: 29)")
+			time.Sleep(30 * day)
+			if !finalized {
+				d.expect(state(), "<nil>; <nil>; [finalizing the upgrade stops")
+				l.do("raise_version {version: 12}")
+			}
+			d.expect(state(), "must log in again; <nil>; []")
+			d.exchange(idToken("", gil))
+			d.expect(state(), "<nil>; <nil>; []")
 		})
 	}
 }

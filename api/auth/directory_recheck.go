@@ -140,13 +140,13 @@ func (a *Authenticator) reserveNamedUsers(ctx context.Context) error {
 // the present entry. It does nothing if the name or the entry has a user, or cannot have one. The node must have a directory.
 func (a *Authenticator) ReserveName(ctx context.Context, subject string) error {
 	name, isUser := strings.CutPrefix(subject, policy.KindUser)
-	mayBeOIDC, isFree := len(a.providers()) > 0 && strings.Contains(name, "@"), false
+	isFree := false
 	err := a.viewLocal(func(v *meta.View) error {
 		access := v.Access()
 		isFree = access.Identities() == nil && access.Account(subject) == nil && a.checkSource(access, name, policy.SourceLDAP) == nil
 		return nil
 	})
-	if err != nil || !isUser || !isFree || mayBeOIDC {
+	if err != nil || !isUser || !isFree || a.mayBeOIDC(name) {
 		return err
 	}
 	p, err := a.cfg.Elsewhere.Directory.Lookup(ctx, name)
@@ -168,6 +168,29 @@ func (a *Authenticator) ReserveName(ctx context.Context, subject string) error {
 		return err
 	}
 	return a.propose(ctx, noting(note))
+}
+
+func (a *Authenticator) mayBeOIDC(name string) bool {
+	return len(a.providers()) > 0 && strings.Contains(name, "@")
+}
+
+// CurrentUsers implements meta.CurrentUsers. It accepts the names that no new LDAP entry can take, such as those in the htpasswd file
+// or in the directory. It reads no metadata, and stops searching the directory once that is unavailable.
+func (a *Authenticator) CurrentUsers(ctx context.Context) func(subject string) bool {
+	unavailable := false
+	return func(subject string) bool {
+		name, directory := strings.TrimPrefix(subject, policy.KindUser), a.cfg.Elsewhere.Directory
+		if directory == nil || a.users.snapshot().hasSubject(subject) || a.mayBeOIDC(name) {
+			return true
+		}
+		if unavailable {
+			return false
+		}
+		health.Progress(ctx)
+		p, err := directory.Lookup(ctx, name)
+		unavailable = errors.Is(err, ErrUnavailable)
+		return err == nil && strings.EqualFold(p.Name, name)
+	}
 }
 
 func reassignedError(names []string) error {

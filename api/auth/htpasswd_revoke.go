@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"time"
 
 	"google.golang.org/protobuf/proto"
 
@@ -92,11 +93,16 @@ func (a *Authenticator) proposeLine(ctx context.Context, line *metav1.NotePasswo
 // applied. Before that, the cluster's command version may not support such rows.
 func recordsLines(v *meta.View) bool { return v.Access().Rules().Policy().GetRevision() > 0 }
 
-// noteLine records that a user is in this node's file with a line, or has left it.
-func (a *Authenticator) noteLine(ctx context.Context, subject, line string, removed bool) error {
-	health.Progress(ctx)
-	note := &metav1.NotePassword{Subject: subject, Id: line, Removed: proto.Bool(removed)}
-	return a.propose(ctx, &metav1.Command{Kind: &metav1.Command_NotePassword{NotePassword: note}})
+// noteLines records that users are in this node's file with these lines, or have left it.
+func (a *Authenticator) noteLines(ctx context.Context, lines map[string]string, removed bool) error {
+	for subject, line := range lines {
+		health.Progress(ctx)
+		note := &metav1.NotePassword{Subject: subject, Id: line, Removed: proto.Bool(removed)}
+		if err := a.propose(ctx, &metav1.Command{Kind: &metav1.Command_NotePassword{NotePassword: note}}); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // tracksUser reports whether a name of the file has roles or personal tokens, which must not pass to a later user of the name.
@@ -132,10 +138,8 @@ func (a *Authenticator) recordUsers(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	for subject, line := range changed {
-		if err := a.noteLine(ctx, subject, line, false); err != nil {
-			return err
-		}
+	if err := a.noteLines(ctx, changed, false); err != nil {
+		return err
 	}
 	set.recorded.Store(index)
 	return nil
@@ -158,7 +162,7 @@ func (a *Authenticator) removedUsers(access meta.Access, set *userSet, removed [
 		former[policy.KindUser+name] = line
 	}
 	maps.DeleteFunc(former, func(subject, _ string) bool {
-		return set.lines[strings.TrimPrefix(subject, policy.KindUser)] != "" || !a.tracksUser(access, subject)
+		return set.hasSubject(subject) || !a.tracksUser(access, subject)
 	})
 	return former
 }
@@ -187,10 +191,8 @@ func (a *Authenticator) revokeLines(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	for subject, line := range users {
-		if err := a.noteLine(ctx, subject, line, true); err != nil {
-			return err
-		}
+	if err := a.noteLines(ctx, users, true); err != nil {
+		return err
 	}
 	for _, line := range removed {
 		err := a.propose(ctx, &metav1.Command{Kind: &metav1.Command_RevokeSecret{RevokeSecret: line}})
@@ -200,4 +202,63 @@ func (a *Authenticator) revokeLines(ctx context.Context) error {
 	}
 	set.revoked.Store(true)
 	return nil
+}
+
+// unknownLine is recorded for a user who left the file before version 12. No line has this fingerprint.
+const unknownLine = "unknown"
+
+// earlierLeavers holds the users who had a personal token but no line in this node's file, when the node started or last saw a
+// version below 12. No node could record their removal.
+type earlierLeavers struct {
+	subjects []string
+	// due is the time by which the nodes that have such a user's line have recorded it. It is zero until subjects is set.
+	due time.Time
+}
+
+// findEarlierLeavers sets e, unless it is set and the version has reached 12. It reports whether the version has.
+func (a *Authenticator) findEarlierLeavers(e *earlierLeavers) (finalized bool, err error) {
+	set := a.users.snapshot()
+	err = a.viewLocal(func(v *meta.View) error {
+		finalized = v.Access().Identities() == nil
+		if finalized && !e.due.IsZero() {
+			return nil
+		}
+		subjects, err := v.EarlierTokenUsers()
+		if err == nil {
+			e.subjects, e.due = slices.DeleteFunc(subjects, set.hasSubject), time.Now().Add(3*flushInterval)
+		}
+		return err
+	})
+	return finalized, err
+}
+
+func (u *userSet) hasSubject(subject string) bool {
+	return u.lines[strings.TrimPrefix(subject, policy.KindUser)] != ""
+}
+
+// recordEarlierLeavers ends the tokens of the users in e whom no node has recorded. It waits until e is due, or the name has a new line.
+func (a *Authenticator) recordEarlierLeavers(ctx context.Context, e *earlierLeavers) error {
+	finalized, err := a.findEarlierLeavers(e)
+	if err != nil || !finalized || len(e.subjects) == 0 {
+		return err
+	}
+	set, lines := a.users.snapshot(), map[string]string{}
+	err = a.cfg.Ledger.View(ctx, meta.Read{}, func(v *meta.View) error {
+		left := slices.DeleteFunc(slices.Clone(e.subjects), func(subject string) bool {
+			return v.Access().HtpasswdRecorded(subject) || !a.tracksUser(v.Access(), subject)
+		})
+		if v.Err() == nil {
+			e.subjects = left
+		}
+		return v.Err()
+	})
+	if err != nil {
+		return err
+	}
+	for _, subject := range e.subjects {
+		if set.hasSubject(subject) || time.Now().After(e.due) {
+			lines[subject] = unknownLine
+		}
+	}
+	return a.noteLines(ctx, lines, true)
 }

@@ -46,6 +46,8 @@ func (a *Authenticator) Run(ctx context.Context) error {
 	if a.users == nil || a.cfg.Ledger == nil {
 		return nil
 	}
+	var leavers earlierLeavers
+	_, _ = a.findEarlierLeavers(&leavers) // the first round repeats a failed call
 	tick := time.NewTicker(flushInterval)
 	defer tick.Stop()
 	for {
@@ -55,7 +57,11 @@ func (a *Authenticator) Run(ctx context.Context) error {
 		case <-tick.C:
 		case <-a.users.changed:
 		}
-		err := errors.Join(a.revokeLines(ctx), a.recordUsers(ctx), a.flushUses(ctx), a.flushRehashes(ctx))
+		err := errors.Join(a.revokeLines(ctx), a.recordEarlierLeavers(ctx, &leavers))
+		if err == nil { // otherwise a namesake's line could be recorded first
+			err = a.recordUsers(ctx)
+		}
+		err = errors.Join(err, a.flushUses(ctx), a.flushRehashes(ctx))
 		if meta.KindOf(err) == metav1.Kind_KIND_UNSUPPORTED { // the uses stay queued until the upgrade is finalized
 			err = nil
 		}

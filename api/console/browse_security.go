@@ -87,10 +87,10 @@ func (b *verdictBadges) LowerSeverityCount() (n int32) {
 	return n
 }
 
-// FullyScanned reports whether every platform was scanned. Only then may a page state that there are no vulnerabilities.
+// FullyScanned reports whether every platform has a current scan. Only then may a page state that there are no vulnerabilities.
 // An encrypted image does not count, even if it has a report from an earlier release.
 func (b *verdictBadges) FullyScanned() bool {
-	return b.Scanned > 0 && b.Scanned >= b.Platforms && !b.Encrypted
+	return b.Scanned > 0 && b.Scanned >= b.Platforms && b.Outdated == 0 && !b.Encrypted
 }
 
 type verdictPage struct {

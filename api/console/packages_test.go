@@ -62,7 +62,7 @@ func TestThePackagesOfAnImageNameAPlatformWithoutAList(t *testing.T) {
 	p := s.get(shopApp.PackagesURL("v1"))
 	p.has("No list for linux/s390x")
 	s.click(p, "Export CSV").exports("package note",
-		"'@scope/pad|, |An SBOM of this image is missing or was not read. The list may be incomplete.")
+		"'@scope/pad|, |An SBOM of this image is missing, was not read or omits packages. The list may be incomplete.")
 }
 
 func TestOnlyTheDocumentsOfAReadableImageAreDownloaded(t *testing.T) {

@@ -179,7 +179,9 @@ func (l securityList) lists() ([]element, error) {
 	switch {
 	case l.show == showViolations:
 		res, err := l.violations(rankingRows, token, thorough)
-		return []element{accessCoverage(l.visit, res.GetAccess()).note(), card(violationTable(res.GetTags()), res, nil)}, err
+		list := violationTable(res.GetTags())
+		list.Empty = emptyViolationList(res)
+		return []element{violationCoverage(l.visit, res, token+res.GetNextPageToken() == "").note(), card(list, res, nil)}, err
 	case l.show == showUnscanned:
 		res, err := l.images(rankingRows, token, thorough)
 		list := unscannedTable(res.GetImages())
@@ -212,12 +214,8 @@ func (l securityList) lists() ([]element, error) {
 
 func (l securityList) firstViolations() (element, error) {
 	first, err := l.violations(overviewRows, "", false)
-	none := muted(tr("security.none.violations"))
-	if first.GetUnfinished() {
-		none = muted(tr("security.none.so_far"))
-	}
+	none := muted(tr(emptyViolationList(first)))
 	top := violationTable(first.GetTags())
-	top.Empty = ""
 	all := l.link("show", showViolations, "thorough", "1")
 	return section{
 		Title:   tr("security.violations"),

@@ -45,6 +45,7 @@ func scanCoverage(v *visit, scans *adminv1.ScanCoverage) *coverage {
 	c.addSearched(scans.GetImages(), scans.GetUnscanned())
 	c.addImages(scans.GetUnscanned()-scans.GetUnsupported(), "security.not_scanned")
 	c.addImages(scans.GetUnsupported(), "security.unsupported")
+	c.addImages(scans.GetOutdated(), "security.outdated")
 	c.addImages(scans.GetTruncated(), "security.truncated_reports")
 	c.addGap(scans.GetIncomplete(), "security.incomplete")
 	c.addLists(scans.GetPackages(), "security.without_sources")
@@ -55,6 +56,17 @@ func packageCoverage(v *visit, lists *adminv1.PackageCoverage) *coverage {
 	c := accessCoverage(v, lists.GetAccess())
 	c.addSearched(lists.GetImages(), lists.GetUnlisted())
 	c.addLists(lists, "packages.coverage")
+	c.addImages(lists.GetWithoutPrograms(), "packages.without_programs")
+	return c
+}
+
+// violationCoverage describes a page of violations. isWhole is true if there is no other page.
+func violationCoverage(v *visit, res *adminv1.ListViolationsResponse, isWhole bool) *coverage {
+	c, tags := accessCoverage(v, res.GetAccess()), res.GetCovered()
+	if isWhole {
+		c.sentences = append(c.sentences, v.text("security.checked", formatNumber(tags-res.GetUnchecked()), formatNumber(tags)))
+	}
+	c.addImages(res.GetUnchecked(), "security.unchecked")
 	return c
 }
 
@@ -102,4 +114,17 @@ func emptyScanList(c *adminv1.ScanCoverage, nothingFound string) string {
 		return "security.unfinished"
 	}
 	return "security.none.searched"
+}
+
+// emptyViolationList is like emptyScanList, for policy violations.
+func emptyViolationList(res *adminv1.ListViolationsResponse) string {
+	switch {
+	case res.GetUnfinished():
+		return "security.none.so_far"
+	case res.GetCovered() == res.GetUnchecked():
+		return "security.none.checked"
+	case res.GetUnchecked() > 0:
+		return "security.none.of_checked"
+	}
+	return "security.none.violations"
 }

@@ -1,6 +1,7 @@
 package console
 
 import (
+	"math"
 	"net/http"
 	"net/url"
 	"strings"
@@ -111,4 +112,47 @@ func TestAFailedRescanDoesNotLookClean(t *testing.T) {
 		p.has("Not scanned")
 		p.lacks("No vulnerabilities")
 	}
+}
+
+func TestAnOutdatedScanIsNoAllClear(t *testing.T) {
+	d := newImageFixture(t)
+	d.scanned("shop/app", d.plain("shop/app", "a", "v1"))
+	d.get(securityPath + "?q=CVE-1").lacks("outdated")
+	d.command(&metav1.Command{Kind: &metav1.Command_SetScanners{SetScanners: &metav1.SetScanners{
+		Scanners: []*metav1.Scanner{{Name: "trivy", DatabaseTime: math.MaxInt64}},
+	}}})
+	const gap = "may lack recent vulnerabilities: 1."
+	for _, query := range []string{"?q=CVE-1", ""} {
+		d.get(securityPath + query).has(gap)
+		if notes := d.get(securityExportPath + query).csvColumns("note"); !strings.Contains(strings.Join(notes, ""), gap) {
+			t.Errorf("the export of %q has the notes %q", query, notes)
+		}
+	}
+	for _, path := range []string{shopApp.URL(), shopApp.SecurityURL("v1")} {
+		p := d.get(path)
+		p.has("The scan is outdated")
+		p.lacks("No vulnerabilities")
+	}
+}
+
+func TestOnlyCheckedTagsHaveNoViolations(t *testing.T) {
+	d := newActionFixture(t)
+	d.scanned("shop/app", d.plain("shop/app", "a", "v1"))
+	unscanned := d.plain("shop/app", "b", "v2")
+	d.command(&metav1.Command{Kind: &metav1.Command_SetVerdictPolicy{SetVerdictPolicy: &metav1.SetVerdictPolicy{Policy: &metav1.VerdictPolicy{
+		Gates: []*metav1.Gate{{Name: "g", Repositories: []string{"**"}, Severity: metav1.Severity_SEVERITY_HIGH}},
+	}}}})
+	check := func(project, empty, checked string) {
+		t.Helper()
+		query := "?show=violations&project=" + project
+		d.get(securityPath + "?project=" + project).has(empty)
+		d.get(securityPath+query).has(empty, checked)
+		if notes := d.get(securityExportPath + query).csvColumns("note"); !strings.Contains(strings.Join(notes, ""), checked) {
+			t.Errorf("the export of %s has the notes %q", project, notes)
+		}
+	}
+	check("typo", "No tag was checked", "Tags checked: 0 of 0")
+	check("shop", "some tags could not be checked", "Tags checked: 1 of 2")
+	d.scanned("shop/app", unscanned)
+	check("shop", "No policy violations were found", "Tags checked: 2 of 2")
 }

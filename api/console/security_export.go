@@ -130,10 +130,12 @@ func (l securityList) exportMatches() error {
 func (l securityList) exportViolations() error {
 	header := []string{"repository", "tag", "digest", "rule", "blocks_pulls", "reason"}
 	return l.sendCoveredCSV("policy-violations", header, func(row csvRow) (*coverage, error) {
-		var access string
+		all := &adminv1.ListViolationsResponse{}
 		err := eachPage(func(token string) (string, error) {
 			res, err := l.violations(exportRows, token, true)
-			access = res.GetAccess()
+			all.Access = res.GetAccess()
+			all.Covered += res.GetCovered()
+			all.Unchecked += res.GetUnchecked()
 			for _, tag := range res.GetTags() {
 				for _, r := range tag.GetRulings() {
 					if r.GetStanding() == "unmet" {
@@ -144,6 +146,6 @@ func (l securityList) exportViolations() error {
 			}
 			return res.GetNextPageToken(), err
 		})
-		return accessCoverage(l.visit, access), err
+		return violationCoverage(l.visit, all, true), err
 	})
 }

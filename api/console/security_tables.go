@@ -133,7 +133,7 @@ func unscannedTable(images []*adminv1.ScannedImage) *table {
 }
 
 func violationTable(tags []*adminv1.TagVerdict) *table {
-	list := &table{Key: "security.violations", Empty: "security.none.violations", Columns: []column{
+	list := &table{Key: "security.violations", Columns: []column{
 		{Key: "look.tag"}, {Key: "look.rule", Text: true}, {Key: "look.findings", Wide: true},
 	}}
 	for _, tag := range tags {

@@ -54,6 +54,9 @@ func (c *call) putManifest() error {
 	if err := c.placeImportAfterDeletion(caller.Envelope.GetProvenance(), tags); err != nil {
 		return err
 	}
+	if err := c.recordImportSource(caller.Envelope); err != nil {
+		return err
+	}
 	if err := c.pushService.Into(c.name, caller).Put(c.r.Context(), parsed, tags, condition); err != nil {
 		return missingContent(err)
 	}

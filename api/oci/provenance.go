@@ -1,6 +1,8 @@
 package oci
 
 import (
+	"cmp"
+
 	"github.com/pontoon-registry/pontoon/meta"
 	"github.com/pontoon-registry/pontoon/meta/policy"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
@@ -34,6 +36,22 @@ func (c *call) placeImportAfterDeletion(written *metav1.Provenance, tags []strin
 				return err
 			}
 			written.Time = max(written.GetTime(), deleted+1)
+		}
+		return nil
+	})
+}
+
+// recordImportSource adds the repository from which an import copies a tag to the provenance, so that no mirror copies the tag back.
+// Without a stored push time, a source would make that time unknown.
+func (c *call) recordImportSource(env *metav1.Envelope) error {
+	source := c.r.Header.Get(meta.HeaderImportedFrom)
+	if source == "" || env.GetJob() != meta.JobImport {
+		return nil
+	}
+	return c.view(false, func(v *meta.View) error {
+		if v.RecordsPushTimes() {
+			env.Provenance = cmp.Or(env.GetProvenance(), &metav1.Provenance{})
+			env.Provenance.Source = meta.ImportSourcePrefix + meta.ClientText(source)
 		}
 		return nil
 	})

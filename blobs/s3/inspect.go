@@ -191,6 +191,10 @@ func (in *inspector) checkRule(rule types.LifecycleRule) (found []Finding) {
 				"a restore may find them missing or incomplete. "+
 				"Remove the rule: backup.keep and backup.keepfor already limit backups")
 		}
+		mayBeMarkers := strings.HasPrefix(prefix, in.prefix+objectsPrefix) || strings.HasPrefix(in.prefix+objectsPrefix, prefix)
+		if mayBeMarkers && !tagged && (expires || archive != "") {
+			addGrave("backups", "deletes or archives the ownership marker, which stops garbage collection. Remove the rule")
+		}
 		return found
 	}
 	if a := rule.AbortIncompleteMultipartUpload; a != nil { // applies to the whole prefix, because uploads have no tags

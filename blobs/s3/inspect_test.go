@@ -113,6 +113,7 @@ func TestInspectReportsHarmfulLifecycleRules(t *testing.T) {
 	}
 	for name, test := range map[string]struct{ rules, want string }{
 		"archived backups":           {move("registry/pontoon-backup/", "DEEP_ARCHIVE"), "transition!"},
+		"archived markers":           {move("registry/_objects/", "DEEP_ARCHIVE"), "backups!"},
 		"readable backups":           {move("registry/pontoon-backup/", "GLACIER_IR"), ""},
 		"archived logs":              {move("registry/old-logs/", "GLACIER"), ""},
 		"archived by Alibaba":        {move("", "ColdArchive"), "transition!"},

@@ -23,6 +23,8 @@ type repository struct {
 	// seenManifests and seenTags are what the previous pass recorded.
 	seenManifests map[meta.Digest]bool
 	seenTags      map[string]*metav1.SeenTag
+	// deleted has the deletions here from before the cluster recorded them.
+	deleted meta.EarlierDeletions
 	// done holds the processed manifests. The value is nil if the manifest is in Pontoon or in the batch, and otherwise
 	// the reason why it was skipped.
 	done  map[meta.Digest]*skipError
@@ -70,6 +72,9 @@ func (r *repository) loadSeen(ctx context.Context) error {
 		r.settings = system.GetSettings()
 		if err == nil {
 			r.seenManifests, r.seenTags, err = v.Seen(r.req.GetStore()).In(r.name)
+		}
+		if err == nil && !r.req.GetAgain() {
+			r.deleted, err = v.Seen(r.req.GetStore()).EarlierDeletions(r.name)
 		}
 		return err
 	})
@@ -121,10 +126,35 @@ func (r *repository) newManifests(ctx context.Context) ([]meta.Digest, error) {
 		return all, nil
 	}
 	all = slices.DeleteFunc(all, func(d meta.Digest) bool { return r.seenManifests[d] })
+	deleted, err := r.deletedEarlier(ctx, all)
+	if err != nil {
+		return nil, err
+	}
+	all = slices.DeleteFunc(all, func(d meta.Digest) bool { return deleted[d] })
 	return r.filter(ctx, all, func(v *meta.View, d meta.Digest) (bool, error) {
 		deleted, err := v.Seen(r.req.GetStore()).DeletedSince(r.name, d, r.manifests[d])
 		return !deleted, err
 	})
+}
+
+// deletedEarlier returns the manifests that are in r.deleted, together with their children.
+func (r *repository) deletedEarlier(ctx context.Context, all []meta.Digest) (map[meta.Digest]bool, error) {
+	deleted := map[meta.Digest]bool{}
+	next := slices.DeleteFunc(slices.Clone(all), func(d meta.Digest) bool { return !r.deleted.Since("", d, r.manifests[d]) })
+	for ; len(next) > 0; next = next[1:] {
+		m := &manifest{digest: next[0]}
+		if deleted[m.digest] {
+			continue
+		}
+		deleted[m.digest] = true
+		if _, err := classifyError(ctx, r.fetch(ctx, m)); err != nil {
+			return nil, err
+		}
+		if m.facts != nil {
+			next = append(next, m.facts.Children...)
+		}
+	}
+	return deleted, nil
 }
 
 // filter returns the digests for which keep returns true. It opens one view for each page of digests.

@@ -70,7 +70,8 @@ func (r *repository) changedTags(ctx context.Context) ([]*change, error) {
 		return nil, err
 	}
 	changes = slices.DeleteFunc(changes, func(c *change) bool {
-		return c.skip == nil && !c.GetAgain() && sameTag(c.GetNow(), r.seenTags[c.GetName()])
+		deleted := c.GetNow() != nil && r.deleted.Since(c.GetName(), c.digest(), c.GetNow().GetDate())
+		return c.skip == nil && !c.GetAgain() && (deleted || sameTag(c.GetNow(), r.seenTags[c.GetName()]))
 	})
 	r.report.add(r.name, &adminv1.AdoptCounts{UnchangedTags: int64(len(names) - len(changes))})
 	slices.SortStableFunc(changes, func(a, b *change) int {

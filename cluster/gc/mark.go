@@ -16,8 +16,9 @@ func (r *cycleRun) runUntagged(ctx context.Context) error {
 	}
 	p := r.loadCursor()
 	at := meta.UntaggedCursor{Repository: p.Repository, Digest: p.digest()}
+	var pushes activePushes
 	for {
-		found, next, done, err := r.findUntagged(ctx, at)
+		found, next, done, err := r.findUntagged(ctx, at, &pushes)
 		if err != nil {
 			return err
 		}
@@ -35,10 +36,13 @@ func (r *cycleRun) runUntagged(ctx context.Context) error {
 }
 
 func (c *Collector) findUntagged(
-	ctx context.Context, at meta.UntaggedCursor,
+	ctx context.Context, at meta.UntaggedCursor, pushes *activePushes,
 ) (found []meta.UntaggedManifest, next meta.UntaggedCursor, done bool, err error) {
 	f, err := findRows(ctx, c, at, c.limits.rowsPerCommand, (*meta.View).Untagged)
-	return f.rows, f.next, f.done, err
+	if err == nil {
+		found, err = withoutAwaited(ctx, c, pushes, f.rows, awaitingManifest)
+	}
+	return found, f.next, f.done, err
 }
 
 // deleteUntagged proposes the deletion of the manifests, one repository at a time, and repeats a command that reports
@@ -72,11 +76,8 @@ func (r *cycleRun) runMark(ctx context.Context) error {
 	at := r.loadCursor().digest()
 	var pushes activePushes
 	for {
-		found, next, done, visited, err := r.findUnneeded(ctx, at)
+		found, next, done, visited, err := r.findUnneeded(ctx, at, &pushes)
 		if err != nil {
-			return err
-		}
-		if found, err = pushes.exclude(ctx, r.Collector, found); err != nil {
 			return err
 		}
 		if err := r.condemn(ctx, found); err != nil {
@@ -94,10 +95,13 @@ func (r *cycleRun) runMark(ctx context.Context) error {
 }
 
 func (c *Collector) findUnneeded(
-	ctx context.Context, at meta.Digest,
+	ctx context.Context, at meta.Digest, pushes *activePushes,
 ) (found []meta.UnneededBlob, next meta.Digest, done bool, visited int64, err error) {
 	f, err := findRows(ctx, c, at, min(c.limits.rowsPerCommand, c.batchSize()), (*meta.View).Unneeded)
-	return f.rows, f.next, f.done, f.visited, err
+	if err == nil {
+		found, err = withoutAwaited(ctx, c, pushes, f.rows, awaitingBlob)
+	}
+	return found, f.next, f.done, f.visited, err
 }
 
 // condemn proposes to mark the blobs for deletion. Apply checks each blob again (GC-3) and counts the blobs that it

@@ -99,8 +99,9 @@ type planner struct {
 func (p *planner) pause(ctx context.Context) error { return p.rhythm.Rest(ctx) }
 
 func (p *planner) planUntagged(ctx context.Context) error {
+	var pushes activePushes
 	for at, done := (meta.UntaggedCursor{}), false; !done; {
-		found, next, isLast, err := p.findUntagged(ctx, at)
+		found, next, isLast, err := p.findUntagged(ctx, at, &pushes)
 		if err != nil {
 			return err
 		}
@@ -121,11 +122,8 @@ func (p *planner) planUntagged(ctx context.Context) error {
 func (p *planner) planBlobs(ctx context.Context) error {
 	var pushes activePushes
 	for at, done := meta.Digest(""), false; !done; {
-		found, next, isLast, _, err := p.findUnneeded(ctx, at)
+		found, next, isLast, _, err := p.findUnneeded(ctx, at, &pushes)
 		if err != nil {
-			return err
-		}
-		if found, err = pushes.exclude(ctx, p.Collector, found); err != nil {
 			return err
 		}
 		for _, b := range found {

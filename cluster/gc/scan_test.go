@@ -44,7 +44,7 @@ func TestScanBurstsShareAViewAndPause(t *testing.T) {
 			}
 		}
 		took("blobs", 3, func() error {
-			_, _, done, visited, err := c.findUnneeded(t.Context(), "")
+			_, _, done, visited, err := c.findUnneeded(t.Context(), "", &activePushes{})
 			if done || visited != 250 {
 				t.Errorf("%d blobs were looked at, done %v; expected 250 and more to come", visited, done)
 			}

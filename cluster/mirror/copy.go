@@ -388,10 +388,12 @@ func (p *pair) wasLostInFailover(ctx context.Context, r route, tag string, from,
 // Between Pontoon clusters the later write wins, and its time is replicated with it. A rule that always overwrites
 // ignores the times only for a value that was written directly at its source, so a value that mirrors relay can only
 // replace an earlier one. Other registries report no times. For them it is enough that no value is copied back to where
-// it was pulled from.
+// it was pulled or imported from.
 func (p *pair) replaces(r route, from, to tagValue) bool {
 	switch {
 	case p.rule.GetOverwrite() == metav1.Overwrite_OVERWRITE_NEVER, from.written.GetSource() == p.sourceID(r):
+		return false
+	case to.written == nil && from.written.GetSource() == meta.ImportSourcePrefix+p.base.Host()+"/"+r.remote:
 		return false
 	case from.written == nil, to.written == nil:
 		return true

@@ -3,6 +3,7 @@ package mirror
 import (
 	"context"
 	"slices"
+	"strings"
 
 	"github.com/pontoon-registry/pontoon/meta"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
@@ -39,7 +40,7 @@ func isImported(v *meta.View, repository, tag string, row *metav1.Tag) (bool, er
 	switch written := row.GetProvenance(); {
 	case row.GetAdopted():
 		return true, nil
-	case written.GetSource() != "":
+	case written.GetSource() != "" && !strings.HasPrefix(written.GetSource(), meta.ImportSourcePrefix):
 		return false, nil
 	case written.GetRelayed():
 		return meta.PushTimeOf(row).GetBasis() != metav1.PushBasis_PUSH_BASIS_RECORDED, nil

@@ -51,7 +51,9 @@ func TestOnlyFirstAndRequestedScansAreReportedAsComplete(t *testing.T) {
 
 		const unassessed, rescan = `DONE covered: "not assessed: fedora 40"`, `request_scan {request {repositories: %q}}`
 		w.do(rescan, "a/**")
-		scan("v2", "slow", unassessed, "", `"totals":{"high":1},"fixable":0}`) // the other scanner has assessed it
+		scan("v2", "slow", unassessed, "", `"totals":{"high":1},"fixable":0,"partial":true}`) // the other scanner's coverage is unknown
+		w.do(rescan, "a/x*")
+		scan("v2", "fast", `DONE covered: "assessed"`, "", `"totals":{"high":1},"fixable":0}`)
 		w.do(`set_scanners {scanners {name: "slow"}}`)
 		w.do(rescan, "a/x")
 		scan("v2", "slow", unassessed, "", `"totals":{"high":1},"fixable":0,"partial":true}`)

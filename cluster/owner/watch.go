@@ -70,6 +70,10 @@ type Store struct {
 	// rejects all requests, and nil otherwise.
 	Heard   func(error)
 	Refused func() error
+	// TryWrite tests that the store accepts a write. WriteErr returns the error of this node's last regular test, unless a write has
+	// succeeded since. Both may be nil.
+	TryWrite func(context.Context) error
+	WriteErr func() error
 }
 
 // Cluster gives a Watch access to this node's cluster.
@@ -82,6 +86,8 @@ type Cluster struct {
 	// Others returns the other members' observations of the marker and the keys. It is nil if this node can never have
 	// peers.
 	Others func(ctx context.Context, keys []string) []Sight
+	// Writers returns the other members' observations of the marker, and of a test write. It is nil if this node needs no write access.
+	Writers func(context.Context) []Sight
 	// Markable returns ErrNotOwner if the store cannot hold a marker.
 	Markable func(context.Context) error
 	// Moved explains that the cluster has replaced this node's store with another one, and is empty otherwise. It may be nil.
@@ -89,6 +95,8 @@ type Cluster struct {
 	// Regional decides instead of the layers and the other members if the cluster has regional stores. marked is true if the store
 	// has the cluster's marker. problem is empty for the right store. It may be nil.
 	Regional func(ctx context.Context, marked bool) (decided bool, problem string)
+	// Removed explains that a store with the cluster's marker is no longer part of the cluster, and is empty otherwise. It may be nil.
+	Removed func(context.Context) (problem string, err error)
 	// RegionAdvice follows the problem of a store without a marker, which may be a regional store that has not been added.
 	RegionAdvice string
 	// Misplaced is called for a store without the cluster's marker, and returns an error if it is in the wrong role. mayReplace is
@@ -260,6 +268,16 @@ func (w *Watch) check(ctx context.Context, ours []string, local Sight) error {
 	if decided, problem := w.checkRole(ctx, marked); decided {
 		w.setResult(checkResult{problem: problem})
 		return nil
+	}
+	if marked && w.cluster.Removed != nil {
+		problem, err := w.cluster.Removed(ctx)
+		if err != nil {
+			return err
+		}
+		if problem != "" {
+			w.setResult(checkResult{problem: problem})
+			return nil
+		}
 	}
 	if marked && (len(layers) == 0 || layers[0].key == w.lastFoundKey) {
 		w.setResult(checkResult{})

@@ -24,6 +24,8 @@ type Sight struct {
 	// sizes holds the sizes of the requested layers, with -1 for a missing layer. It is empty if the node has not
 	// checked.
 	sizes []int64
+	// writable is true if the node was asked without keys, and its store accepted a test write.
+	writable bool
 }
 
 // checkResult says whether a node's store is the one that holds the cluster's layers.

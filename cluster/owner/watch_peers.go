@@ -132,10 +132,20 @@ func findLayers(v *meta.View, store string, digests []meta.Digest, n int) (out [
 // Ask requests a member's observation of its store and writes it to into. If the member does not respond, into is
 // unchanged.
 func Ask(ctx context.Context, conn grpc.ClientConnInterface, keys []string, into *Sight) {
-	response, err := clusterv1.NewStoreServiceClient(conn).Look(ctx, &clusterv1.LookRequest{Keys: keys})
+	look(ctx, conn, &clusterv1.LookRequest{Keys: keys}, into)
+}
+
+// AskToWrite is like Ask, but the member tests a write instead of looking up keys.
+func AskToWrite(ctx context.Context, conn grpc.ClientConnInterface, into *Sight) {
+	look(ctx, conn, &clusterv1.LookRequest{TestWrite: true}, into)
+}
+
+func look(ctx context.Context, conn grpc.ClientConnInterface, request *clusterv1.LookRequest, into *Sight) {
+	response, err := clusterv1.NewStoreServiceClient(conn).Look(ctx, request)
 	switch status.Code(err) {
 	case codes.OK:
 		into.Silent, into.owner, into.store, into.sizes = false, response.GetOwner(), response.GetStore(), response.GetSizes()
+		into.writable = response.GetWritable()
 	case codes.Unimplemented, codes.FailedPrecondition: // an older release, or a store that does not respond
 		into.Silent = false
 	}
@@ -159,5 +169,6 @@ func (s *storeService) Look(ctx context.Context, req *clusterv1.LookRequest) (*c
 	if err != nil {
 		return nil, status.Errorf(codes.FailedPrecondition, "the store of this node is not responding: %v", err)
 	}
-	return &clusterv1.LookResponse{Owner: sight.owner, Store: sight.store, Sizes: sight.sizes}, nil
+	writable := req.GetTestWrite() && sight.owner != "" && s.watch.canWrite(ctx)
+	return &clusterv1.LookResponse{Owner: sight.owner, Store: sight.store, Sizes: sight.sizes, Writable: writable}, nil
 }

@@ -12,7 +12,10 @@ import (
 // a node returns before an outage that has moved to the other nodes makes them unready.
 const cutOffAfter, reconnectAfter = 30 * time.Second, 15 * time.Second
 
-var errCutOff = errors.New("other nodes reach the layer store, but this node does not: check its network and credentials")
+// writeTestTimeout is shorter than the time for which another node waits, so that it still gets the observation of the marker.
+const writeTestTimeout = 2 * time.Second
+
+var errCutOff = errors.New("other nodes can use the layer store, but this node cannot: check its network, credentials and permissions")
 
 // reachability tracks whether an outage of the store is limited to some nodes, including this one.
 type reachability struct {
@@ -22,7 +25,7 @@ type reachability struct {
 	contradicted time.Time
 }
 
-// Reachable returns an error while other nodes reach the store and this node does not. It returns nil if no node reaches it.
+// Reachable returns an error while other nodes can read or write the store and this node cannot. A failure of all nodes is no error.
 func (w *Watch) Reachable() error {
 	if w.reach.cutOff.Load() {
 		return errCutOff
@@ -30,11 +33,33 @@ func (w *Watch) Reachable() error {
 	return nil
 }
 
+// writesFail reports whether the store is the right one, and has failed this node's last test of a write.
+func (w *Watch) writesFail() bool {
+	writeErr := w.store.Load().WriteErr
+	return w.Problem() == "" && writeErr != nil && writeErr() != nil
+}
+
+// canWrite tests a write now, because an idle node notices late that the store rejects the writes of all nodes.
+func (w *Watch) canWrite(ctx context.Context) bool {
+	ctx, cancel := context.WithTimeout(ctx, writeTestTimeout)
+	defer cancel()
+	tryWrite := w.store.Load().TryWrite
+	return tryWrite != nil && !w.writesFail() && tryWrite(ctx) == nil
+}
+
+// othersHaveMoreAccess reports whether another member can read or write the store, and this node cannot.
+func (w *Watch) othersHaveMoreAccess(ctx context.Context, ours []string) bool {
+	canRead := func(s Sight) bool { return slices.Contains(ours, s.owner) }
+	if w.reach.failed.Load() {
+		return w.cluster.Others != nil && slices.ContainsFunc(w.cluster.Others(ctx, nil), canRead)
+	}
+	canWrite := func(s Sight) bool { return canRead(s) && s.writable }
+	return w.cluster.Writers != nil && w.writesFail() && slices.ContainsFunc(w.cluster.Writers(ctx), canWrite)
+}
+
 // checkReach updates the result of Reachable after a check.
 func (w *Watch) checkReach(ctx context.Context, ours []string) {
-	r := &w.reach
-	seesMarker := func(s Sight) bool { return slices.Contains(ours, s.owner) }
-	cutOff := r.failed.Load() && w.cluster.Others != nil && slices.ContainsFunc(w.cluster.Others(ctx, nil), seesMarker)
+	r, cutOff := &w.reach, w.othersHaveMoreAccess(ctx, ours)
 	switch lasted := time.Since(r.contradicted); {
 	case cutOff == r.cutOff.Load():
 		r.contradicted = time.Time{}

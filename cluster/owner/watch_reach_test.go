@@ -8,6 +8,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	clusterv1 "github.com/pontoon-registry/pontoon/proto/pontoon/cluster/v1"
 )
 
 func TestOnlyALastingOutageOfThisNodeMakesItUnready(t *testing.T) {
@@ -53,6 +55,52 @@ func TestOnlyALastingOutageOfThisNodeMakesItUnready(t *testing.T) {
 			down.Store(step.down)
 			peerDown.Store(step.peerDown)
 			<-time.After(step.length)
+			if err := w.Ready(t.Context()); (err == nil) != step.ready {
+				t.Fatalf("%s: got %v", step.name, err)
+			}
+		}
+	})
+}
+
+func TestANodeThatAloneCannotWriteBecomesUnready(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		objects := newWeakStore(false, false)
+		mustBootstrap(t, objects.open(newLocation("here")), "one")
+		var denied, peerDenied atomic.Bool
+		errorIf := func(isDenied *atomic.Bool) error {
+			if isDenied.Load() {
+				return errors.New("access denied")
+			}
+			return nil
+		}
+		store := Store{Objects: objects, Heard: func(error) {}, NoBucket: func(error) bool { return false }}
+		cluster := Cluster{
+			Ours:   func() ([]string, error) { return []string{"one"}, nil },
+			Layers: func(context.Context) ([]Layer, error) { return nil, nil },
+		}
+		store.TryWrite = func(context.Context) error { return errorIf(&peerDenied) }
+		peer := NewWatch(store, cluster, slog.New(slog.DiscardHandler)) // It is idle, and notices no problem by itself.
+		store.WriteErr = func() error { return errorIf(&denied) }
+		cluster.Writers = func(ctx context.Context) []Sight {
+			response, _ := peer.Service().Look(ctx, &clusterv1.LookRequest{TestWrite: true})
+			return []Sight{{owner: response.GetOwner(), writable: response.GetWritable()}}
+		}
+		w := NewWatch(store, cluster, slog.New(slog.DiscardHandler))
+		go func() { _ = w.Run(t.Context()) }() // Run returns no error, and synctest waits for it.
+
+		for _, step := range []struct {
+			name                      string
+			denied, peerDenied, ready bool
+		}{
+			{"no node can write", true, true, true},
+			{"only the peer can write", true, false, false},
+			{"it spreads to all nodes", true, true, true},
+			{"only the peer recovers", true, false, false},
+			{"it ends", false, false, true},
+		} {
+			denied.Store(step.denied)
+			peerDenied.Store(step.peerDenied)
+			<-time.After(time.Minute)
 			if err := w.Ready(t.Context()); (err == nil) != step.ready {
 				t.Fatalf("%s: got %v", step.name, err)
 			}

@@ -39,10 +39,10 @@
 //   - REGION-3: a read succeeds while any store with an intact recorded copy responds, unless it has returned wrong bytes.
 //   - REGION-4: the removal of a store advances only while all stores that accept layers are usable and have the backups,
 //     after they have been listed, and while no imported layer is served from it. A store that has failed its verification is read.
-//     The store itself must be usable too, unless it has no recorded copies, as after it was declared lost.
+//     The store itself must be usable too, unless it was declared lost.
 //   - REGION-5: the first store is the one in use, not a copy of it. A store that two entries name is not added.
 //   - REGION-6: from command version 12, a store that was declared lost is used again only if an operator adds it.
-//     Once it is replaced, no node uses it.
+//     No node uses a store that was replaced or removed, also after the removal of the last region.
 //   - REGION-7: an older copy of a store gets the layers that it lacks. A region's nodes list its store when they start and when it
 //     returns, and every node lists a store that fails a sample. A node stops using a store that the repair does not reach.
 //   - REGION-8: the leader copies the deleted layers that are kept for backups to every store. A removal waits for that.

@@ -3,12 +3,14 @@ package replica
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
 	"slices"
 	"strings"
 
+	"github.com/pontoon-registry/pontoon/blobs"
 	"github.com/pontoon-registry/pontoon/cluster/internal/job"
 	"github.com/pontoon-registry/pontoon/cluster/owner"
 	"github.com/pontoon-registry/pontoon/meta"
@@ -47,6 +49,45 @@ func (m regionMarker) checkID(row *metav1.RegionStore) error {
 	}
 	return fmt.Errorf("it has been replaced by %s (according to %s): correct this node's settings or mount",
 		row.GetLocation(), regionMarkerName)
+}
+
+// ExplainRemoved returns a problem if the cluster has a single store, and store is another of its former regional stores (REGION-6).
+// Such a store keeps the ownership marker, and lacks no layer until the next push. location is that of store.
+func ExplainRemoved(ctx context.Context, ledger meta.Ledger, store blobs.Objects, location string) (problem string, err error) {
+	var stores meta.RegionStores
+	var inUse *metav1.RegionStore
+	var system *metav1.System
+	var roles *metav1.StoreRoles
+	err = ledger.View(ctx, meta.Read{Local: true}, func(v *meta.View) (err error) {
+		stores = v.RegionStores()
+		inUse = stores.GetFormer()
+		if len(stores.GetStores()) == 1 {
+			inUse = stores.GetStores()[0]
+		}
+		roles, err = v.StoreRoles()
+		if err == nil && inUse != nil {
+			system, err = v.System()
+		}
+		return err
+	})
+	swappedIn := roles.GetPrimary() == location && roles.GetIndex() > inUse.GetChanged().GetIndex() // It was the replica since.
+	if err != nil || inUse == nil || swappedIn {
+		return "", err
+	}
+	body, _, err := store.Get(ctx, regionMarkerName)
+	if err != nil && !errors.Is(err, blobs.ErrNotFound) && !errors.Is(err, blobs.ErrCorrupt) {
+		return "", fmt.Errorf("read %s: %w", regionMarkerName, err)
+	}
+	var m regionMarker
+	_ = json.Unmarshal(body, &m) // A damaged marker counts as missing.
+	isInUse := m.Region == inUse.GetRegion() && m.checkID(inUse) == nil
+	isBeingAdded := m.Claim > stores.GetLast()
+	if m.Cluster != system.GetClusterId() || isInUse || isBeingAdded {
+		return "", nil
+	}
+	return fmt.Sprintf("%s is a former store of region %.80q, and the cluster now uses %s: name that store in this node's settings, "+
+		"and restart the node. If the layers were moved back to the former store, delete its object _objects/%s",
+		location, m.Region, inUse.GetLocation(), regionMarkerName), nil
 }
 
 // checkFirstStore returns an error unless a region's store is the one in use, and no other entry names it (REGION-5).

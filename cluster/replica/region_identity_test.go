@@ -180,3 +180,36 @@ func TestANodeDoesNotUseACopyOfALiveStore(t *testing.T) {
 		c.expectIn("eu us ap", later)
 	})
 }
+
+// REGION-6
+func TestOnlyTheLastStoreStaysInUse(t *testing.T) {
+	withRegions(t, testTransit, "eu1", func(t *testing.T, c *testRegions) {
+		expectRemoved := func(want string) {
+			t.Helper()
+			for region, store := range c.regions {
+				problem, err := ExplainRemoved(t.Context(), c, store.adapter().Objects, region)
+				if err != nil || (problem != "") != strings.Contains(want, region) {
+					t.Errorf("region %s: got %q, %v; want a problem for %q", region, problem, err, want)
+				}
+			}
+		}
+		remove := func(region string) {
+			c.must(`change_region_store {region: %q step: REGION_STORE_STEP_REMOVE}`, region)
+			time.Sleep(retryDelay.Max + untilCopied)
+		}
+		c.addAll()
+		remove("us")
+		remove("ap")
+		expectRemoved("us ap")
+		remove("eu")
+		expectRemoved("us ap")
+
+		command, err := c.nodes["eu1"].Prepare(t.Context(), "eu") // It writes a new marker before the state knows it.
+		check(t, err)
+		expectRemoved("us ap")
+		c.do(command)
+		expectRemoved("us ap")
+		c.addAll()
+		expectRemoved("")
+	})
+}

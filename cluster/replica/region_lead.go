@@ -1,7 +1,6 @@
 package replica
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -167,7 +166,7 @@ func (r *Regions) Lead(ctx context.Context) error {
 	wg.Go(func() { runStep(ctx, "start the refill of lost stores", r.claimLostStores) })
 	r.kept.compared.Store(nil)
 	wg.Go(func() { runStep(ctx, "copy the deleted layers that backups need", r.copyKeptLayers) })
-	check := &removalCheck{Regions: r, withoutCopies: map[uint64]bool{}}
+	check := &removalCheck{Regions: r}
 	wg.Go(func() {
 		runStep(ctx, "remove stores", func(ctx context.Context) error { return r.scan(ctx, check.mayAdvance) })
 	})
@@ -234,8 +233,6 @@ type removalCheck struct {
 	removal uint64
 	// damaged has an entry for each region whose layers that listing has read.
 	damaged map[string]bool
-	// withoutCopies has an entry for the log index of each removal whose store has no recorded copies. A draining store gets none.
-	withoutCopies map[uint64]bool
 }
 
 // mayAdvance reports whether a store is draining and its scan may continue. The scan relies on the recorded copies, so these are
@@ -276,43 +273,22 @@ func (c *removalCheck) mayAdvance(ctx context.Context, row *metav1.RegionStore) 
 }
 
 // checkSource returns an error while a draining store is unusable, because the comparisons of the backups, their layers and the audit
-// archive then omit it. A store that was declared lost is exempt. The state shows that only by the absence of recorded copies.
-func (c *removalCheck) checkSource(ctx context.Context, stores []RegionStore, row *metav1.RegionStore) error {
-	removal := row.GetChanged().GetIndex()
+// archive then omit it. A store that was declared lost is exempt.
+func (r *Regions) checkSource(ctx context.Context, stores []RegionStore, row *metav1.RegionStore) error {
 	isUnusable := func(s RegionStore) bool { return s.Region == row.GetRegion() && !s.mayRespond() }
-	if !slices.ContainsFunc(stores, isUnusable) || c.withoutCopies[removal] {
+	if row.GetLost() || !slices.ContainsFunc(stores, isUnusable) {
 		return nil
 	}
-	recorded, err := c.hasRecordedCopies(ctx, row.GetRegion())
+	system, _, err := r.currentStores(ctx)
 	if err != nil {
 		return err
 	}
-	if recorded {
-		return storeError(row.GetRegion(), fmt.Errorf("its removal waits until it can be read: "+
-			"repair it; if it is destroyed, run `pontoon region declare-lost %s`", row.GetRegion()))
+	advice := "run"
+	if system.GetVersion() < meta.StoreIdentityVersion { // The declaration would not be recorded.
+		advice = "finalize the upgrade, and then run"
 	}
-	c.withoutCopies[removal] = true
-	return nil
-}
-
-// hasRecordedCopies reports whether a region's store has a recorded copy of any layer. The first store has them by default.
-func (r *Regions) hasRecordedCopies(ctx context.Context, region string) (found bool, err error) {
-	var cursor *metav1.ScrubCursor
-	for more := true; more && !found && err == nil; {
-		health.Progress(ctx)
-		err = r.localView(ctx, func(v *meta.View) (err error) {
-			var page []meta.ScrubLayer
-			page, more, err = v.ScrubLayers(cursor, meta.ScrubSlices, pageSize)
-			if more {
-				cursor = page[len(page)-1].Cursor()
-			}
-			stores := v.RegionStores()
-			isFirst := stores.Named(region).GetId() == stores.GetFirst()
-			found = isFirst || slices.ContainsFunc(page, func(l meta.ScrubLayer) bool { return stores.Has(l.Blob, region) })
-			return cmp.Or(err, context.Cause(ctx))
-		})
-	}
-	return found, err
+	return storeError(row.GetRegion(), fmt.Errorf("its removal waits until it can be read: "+
+		"repair it; if it is destroyed, %s `pontoon region declare-lost %s`", advice, row.GetRegion()))
 }
 
 func (r *Regions) checkNoImports(ctx context.Context, region string) error {

@@ -234,6 +234,26 @@ func TestARemovalDoesNotWaitForAStoreThatWasDeclaredLost(t *testing.T) {
 	}
 }
 
+// REGION-4. Such a store may still have the only backups, or deleted layers that they need.
+func TestARemovalWaitsForAnUnusableStoreWithoutRecordedCopies(t *testing.T) {
+	for _, steps := range [][]string{{"REMOVE"}, {"REMOVE", "LOSE", "ADD", "REMOVE"}} {
+		t.Run(strings.Join(steps, ","), func(t *testing.T) {
+			withRegions(t, testTransit, "eu1", func(t *testing.T, c *testRegions) {
+				c.addAll()
+				c.regions["us"].silent.Store(true)
+				time.Sleep(untilCopied)
+				for _, step := range steps {
+					c.must(`change_region_store {region: "us" step: REGION_STORE_STEP_%s}`, step)
+				}
+				time.Sleep(2*retryDelay.Max + untilCopied)
+				if c.stores().Named("us") == nil {
+					t.Errorf("%v: the store was removed during its outage", steps)
+				}
+			})
+		})
+	}
+}
+
 // REGION-4
 func TestARemovalListsTheRemainingStores(t *testing.T) {
 	withRegions(t, testTransit, "eu1", func(t *testing.T, c *testRegions) {

@@ -38,6 +38,7 @@
 // # Non-guarantees
 //
 //   - A well-formed report is trusted.
+//   - A release without advisories is detected only in a local database of Trivy.
 //   - There is no sandbox. A program runs as the node's user, and a process that leaves its process group is not killed.
 //   - The package does not verify signatures of VEX statements.
 //   - After a failure of the store or a change of the leader, an image may lack its package list until its next scan.

@@ -61,6 +61,8 @@ type image struct {
 	missingBlob meta.Digest
 	// cached is true if the repository belongs to a pull-through cache.
 	cached bool
+	// expired is true if a tag move would wait for a new report.
+	expired bool
 }
 
 func (p *pipeline) read(ctx context.Context, item workItem) (m image, err error) {
@@ -72,6 +74,7 @@ func (p *pipeline) read(ctx context.Context, item workItem) (m image, err error)
 		if m.report, err = v.Report(item.digest, p.Name); err != nil {
 			return err
 		}
+		m.expired = v.AwaitsRescan(item.digest, p.Name, time.Now().UnixNano())
 		proxy, _ := v.Proxies().Of(item.repository) // nothing is fetched if the proxy denies it, and findMissingBlob reports storage errors
 		m.cached = proxy != nil && p.Cache != nil
 		m.missingBlob, err = findMissingBlob(v, item, m.row)
@@ -119,7 +122,7 @@ func (p *pipeline) process(ctx context.Context, item workItem, priority job.Prio
 	tried := m.report.GetTried().GetIndex()
 	// A scan that failed before the image was pushed here failed in another repository, which may have lacked a layer.
 	pushedSinceFailure := m.report.GetOutcome() == outcomeFailed && m.row.GetPushed().GetIndex() > tried
-	if refresh || asked > tried || pushedSinceFailure {
+	if refresh || asked > tried || pushedSinceFailure || (m.expired && priority == priorityWanted) {
 		due = time.Time{}
 	}
 	switch {

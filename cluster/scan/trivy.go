@@ -180,6 +180,9 @@ func (y *trivy) scan(ctx context.Context, info scannerInfo, t target) (result, e
 	if err == nil && report.Metadata.OS.Family == "" {
 		report.Metadata.OS.Family, err = detectUnknownSystem(ctx, r, argv, t)
 	}
+	if err == nil && report.unassessed() == "" && !report.hasSystemVulnerabilities() {
+		report.lacksAdvisories, err = y.lacksAdvisories(report.Metadata.OS.Family, report.Metadata.OS.Name)
+	}
 	if err != nil {
 		return result{}, err
 	}
@@ -200,6 +203,8 @@ type trivyReport struct {
 	Results checkedList[trivyResult]
 	// omitsPackages is true if Trivy ran without --list-all-pkgs.
 	omitsPackages bool
+	// lacksAdvisories is true if the database has no advisory for the release of the operating system.
+	lacksAdvisories bool
 }
 
 type trivyResult struct {

@@ -31,6 +31,10 @@ func detectUnknownSystem(ctx context.Context, r runner, argv []string, t target)
 	return unknownFamily, nil
 }
 
+func (r trivyReport) hasSystemVulnerabilities() bool {
+	return slices.ContainsFunc(r.Results, func(part trivyResult) bool { return part.Class == "os-pkgs" && len(part.Vulnerabilities) > 0 })
+}
+
 // unassessed returns why Trivy did not check the packages of the image's operating system. It returns "" if Trivy checked them or
 // detected no operating system. Trivy exits with 0 in all these cases (pkg/scan/local/service.go in aquasecurity/trivy).
 func (r trivyReport) unassessed() string {
@@ -46,14 +50,16 @@ func (r trivyReport) unassessed() string {
 		return ""
 	case system.Family == unknownFamily:
 		return "OS packages were not checked: Trivy does not recognize the operating system"
-	case i >= 0 && len(r.Results[i].Vulnerabilities) > 0:
+	case r.hasSystemVulnerabilities():
 	case i < 0, isRolling:
 		return "OS packages were not checked: Trivy does not support " + name
 	case len(r.Results[i].Packages) == 0 && !r.omitsPackages:
 		return "OS packages were not checked: Trivy found no package database of " + name
+	case r.lacksAdvisories && !system.EOSL:
+		return "OS packages were not checked: Trivy's database has no advisories for " + name
 	}
 	if system.EOSL {
-		return meta.ReasonEndOfSupport + name
+		return meta.ReasonEndOfSupport + system.Family + " " + withoutPatchLevel(system.Family, system.Name) // names one grace period
 	}
 	return ""
 }

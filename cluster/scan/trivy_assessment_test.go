@@ -61,8 +61,9 @@ func TestAReportWithoutAnAssessmentIsReplacedOnce(t *testing.T) {
 func TestWindowsAndReleasesWithoutSupportAreUnassessed(t *testing.T) {
 	const results = `[{"Class": "os-pkgs", "Vulnerabilities": [{"VulnerabilityID": "CVE-1"}]}]`
 	for metadata, want := range map[string]string{
-		`{"ImageConfig": {"os": "windows"}}`:                          "does not support Windows",
-		`{"OS": {"Family": "ubuntu", "Name": "23.04", "EOSL": true}}`: "end of support of ubuntu 23.04",
+		`{"ImageConfig": {"os": "windows"}}`:                           "does not support Windows",
+		`{"OS": {"Family": "ubuntu", "Name": "23.04", "EOSL": true}}`:  "end of support of ubuntu 23.04",
+		`{"OS": {"Family": "alpine", "Name": "3.18.2", "EOSL": true}}`: "end of support of alpine 3.18",
 	} {
 		var report trivyReport
 		err := decode([]byte(`{"Metadata": `+metadata+`, "Results": `+results+`}`), &report)
@@ -70,4 +71,20 @@ func TestWindowsAndReleasesWithoutSupportAreUnassessed(t *testing.T) {
 			t.Errorf("%s: got %q, %v", metadata, got, err)
 		}
 	}
+}
+
+func TestAnImageThatIsNotInUseIsScannedAgainForATagMove(t *testing.T) {
+	withHarness(t, func(w *harness) {
+		d := w.image("a", "unused")
+		w.wantScans(time.Minute, "unused")
+		w.stop()
+		w.wait(2 * day)
+		w.set(func() { w.database = time.Now() })
+		w.start()
+		w.wantScans(time.Minute, "")
+		for _, want := range []string{"unused", ""} {
+			w.do(`want_examinations {wanted {examination: EXAMINATION_SCAN repository: "a" digest: %s}}`, digestText(d))
+			w.wantScans(time.Minute, want)
+		}
+	})
 }

@@ -1,6 +1,7 @@
 package standby
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -42,7 +43,7 @@ var ErrReadOnly = meta.Refuse(metav1.Kind_KIND_UNSUPPORTED, metav1.Noun_NOUN_FRE
 
 var errIncomplete = withAdvice("the replica is not complete yet", primaryAdvice)
 
-// Config configures a Standby. All fields except MissingRevocation are required.
+// Config configures a Standby. All fields except MissingRevocation and AwaitedRevocation are required.
 type Config struct {
 	// Layers, Objects and Archive are the replica store. Archive must decrypt encrypted backups.
 	Layers  blobs.Source
@@ -55,6 +56,8 @@ type Config struct {
 	// MissingRevocation returns the wall time of the last revocation that the store records and a state lacks, or 0. revoked is
 	// that of the state's last revocation.
 	MissingRevocation func(ctx context.Context, system *metav1.System, revoked int64) (int64, error)
+	// AwaitedRevocation is like MissingRevocation, for the cluster that owns the replica. It ignores the revocations of clones.
+	AwaitedRevocation func(ctx context.Context, cluster string, v *meta.View) (int64, error)
 	// SecretIDs identifies the node's cluster secrets.
 	SecretIDs []string
 	// DataDir is the node's data directory, and Node is its name.
@@ -90,6 +93,8 @@ type Standby struct {
 	asOf     time.Time
 	// maxAge is the current limit of the time since asOf (STANDBY-2).
 	maxAge time.Duration
+	// revocations can end the serving before maxAge (STANDBY-9).
+	revocations revocationWatch
 	// queue lists the layers that may not have arrived.
 	queue []*metav1.ReplicaCopy
 	// problem is the error of the last update, and warnings are the problems that the last marker has shown.
@@ -260,7 +265,7 @@ func (s *Standby) update(ctx context.Context) error {
 		}
 	}
 	err = s.advance(ctx, m)
-	warnings := []error{s.checkSecret(m), s.checkLoginKnown()}
+	warnings := []error{s.checkSecret(m), s.checkLoginKnown(), s.watchRevocations(ctx, m)}
 	if !errors.Is(err, errIncomplete) {
 		warnings = append(warnings, s.checkMarker(m))
 	}
@@ -343,14 +348,15 @@ func (s *Standby) View(_ context.Context, read meta.Read, fn func(*meta.View) er
 func (s *Standby) openView() (*meta.View, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.current == nil {
+	unchecked := s.cfg.AwaitedRevocation != nil && s.revocations.checked.IsZero()
+	if s.current == nil || unchecked {
 		return nil, refusal.Unavailable("the standby site has not loaded the registry's state")
 	}
 	if age := time.Since(s.asOf); age > s.maxAge {
 		return nil, refusal.Unavailable("the standby site is %v behind the primary site, which is more than standby.maxage",
 			age.Round(time.Second))
 	}
-	if err := s.checkLogin(); err != nil {
+	if err := cmp.Or(s.checkLogin(), s.revocations.checkDeadline()); err != nil {
 		return nil, err
 	}
 	v := s.current.View()

@@ -35,7 +35,8 @@ func gcKeys(c *Config) []key {
 				"At least 1h20m, unless gc.unsafeshort is set.",
 		},
 		{path: "gc.uploads", into: duration{&g.Uploads, minUnsafe, 30 * day}, def: "24h",
-			doc: "How long an unfinished upload is kept after its last request. At least 1h, unless gc.unsafeshort is set."},
+			doc: "How long an unfinished upload is kept after its last request, and how long a running push can delay " +
+				"garbage collection. At least 1h, unless gc.unsafeshort is set."},
 		{path: "gc.orphans", into: duration{&g.Orphans, minUnsafe, 365 * day}, def: "24h",
 			doc: "Minimum age at which an object that belongs to no known upload is deleted, or reported as a leftover. " +
 				"At least 24h, unless gc.unsafeshort is set."},

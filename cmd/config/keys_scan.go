@@ -110,7 +110,7 @@ func (s *scanner) keys(section string) []key {
 		{path: "check", into: duration{&s.Check, time.Second, day}, def: "45s",
 			doc: "How often the scanner's health and the date of its database are checked."},
 		{path: "databaseage", into: duration{&s.DatabaseAge, time.Hour, 3650 * day}, def: "72h",
-			doc: "Age at which the scanner's vulnerability database is reported as outdated."},
+			doc: "Age at which the scanner's database and its reports count as outdated."},
 	})
 }
 

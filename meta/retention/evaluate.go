@@ -37,6 +37,8 @@ type Tag struct {
 	// the import, and only Date, the wall time of the last push to either registry, gives the tag's age.
 	Adopted bool
 	Date    int64
+	// Copied is true if an import copied the tag from another registry, in which its image may have been pulled until Pushed.
+	Copied bool
 	// Pulled is the time of the image's last pull, or Never. It is negative for an imported pull that precedes the cluster.
 	Pulled int64
 	// Origin is the wall time of the original push, and PulledWall is the wall time of Pulled. They decide the order for the rules
@@ -163,6 +165,9 @@ func keepConditions(r *metav1.RetentionRule, matched []*Tag, now int64) (out []k
 	// builds would displace the images that are running.
 	among("pulled last", r.GetKeepLastPulled(), byPull)
 	among("pulled or pushed last", r.GetKeepLastPulled(), byUse)
+	if slices.ContainsFunc(matched, func(t *Tag) bool { return t.Copied }) {
+		among("pulled last, if it was pulled just before its import", r.GetKeepLastPulled(), byPossiblePull)
+	}
 	if ambiguous {
 		among("pulled or pushed last, by the times at their source", r.GetKeepLastPulled(), ranking(byUse).alternative)
 	}

@@ -24,14 +24,23 @@ func byPush(t *Tag) (int64, bool) {
 // byDate orders by push time, including tags that were imported in place.
 func byDate(t *Tag) (int64, bool) { return t.Date, !t.Undated }
 
+// pullOffset keeps ranks from being negative, which the time of an imported pull can be.
+const pullOffset = 1 << 62
+
 // byPull orders by the last pull.
 func byPull(t *Tag) (int64, bool) {
-	// Ranks must not be negative, and the time of an imported pull can be.
-	const offset = 1 << 62
 	if t.Pulled == Never {
 		return Never, false
 	}
-	return offset + t.Pulled, true
+	return pullOffset + t.Pulled, true
+}
+
+// byPossiblePull is like byPull, but assumes that a copied tag was pulled until its import. Such a tag displaces no other.
+func byPossiblePull(t *Tag) (int64, bool) {
+	if t.Copied && t.Pulled < t.Pushed {
+		return pullOffset + t.Pushed, false
+	}
+	return byPull(t)
 }
 
 // byUse orders by the last pull or the push, whichever is later. Importing or copying a tag does not count as a push.

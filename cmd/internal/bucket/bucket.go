@@ -25,6 +25,10 @@ import (
 	"github.com/pontoon-registry/pontoon/blobs/s3"
 )
 
+// MarkerFolders are the folders of a marker location that hold the first markers, and the series that replace them. Only the rules
+// that match them can harm the markers.
+var MarkerFolders = [...]string{"_objects/pontoon-marker", "pontoon-marker"}
+
 // Config describes a bucket. Driver is "s3", "azure" or "gcs", and selects one of the drivers' configurations.
 type Config struct {
 	Driver string

@@ -86,11 +86,14 @@ func (a *app) confirmResume(cmd *cobra.Command, consent verb.Consent) (bool, err
 		"would resume all of these; do not resume in a restore drill, "+
 		"or while that cluster is running",
 		origin, strings.Join(res.GetWaiting(), "\n  "))
-	if res.GetOutdated() != "" {
+	switch {
+	case res.GetOutdated() != "" && res.GetLoss() == "":
+		preview = "the cluster was started with a copy of its store, and its own store has no newer state: would resume pushes and all jobs"
+	case res.GetOutdated() != "":
 		preview = fmt.Sprintf("the cluster is outdated, because %s; paused:\n  pushes, backups, the replica and garbage collection\n  %s\n"+
 			"`pontoon cluster resume --discard-newer` would resume all of these, and LOSE %s",
 			res.GetOutdated(), strings.Join(res.GetWaiting(), "\n  "), res.GetLoss())
-	} else if res.GetLoss() != "" {
+	case res.GetLoss() != "":
 		preview = "the cluster has two histories: `pontoon cluster resume --discard-newer` would keep this one, and LOSE " + res.GetLoss()
 	}
 	return a.confirmChange(cmd, consent, res, func(w io.Writer) { verb.Say(w, "%s", verb.Lines(preview)) })

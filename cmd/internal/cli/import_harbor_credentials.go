@@ -56,7 +56,7 @@ dump changes nothing. If some credentials cannot be imported, the command import
 			case c.maxIdle <= 0:
 				return usageErrorf(cmd, "--cli-secret-max-idle: expected a positive duration")
 			case a.registry.Registry != "":
-				return usageErrorf(cmd, "needs the admin socket: run it on a node, without --registry and PONTOON_REGISTRY")
+				return usageErrorf(cmd, "needs the admin socket: run it on a node, without --registry")
 			}
 			return c.run(cmd.Context(), args[0])
 		},

@@ -75,10 +75,34 @@ func TestAPolicyThatAllowsPushesStillDeniesPulls(t *testing.T) {
 		d := w.push("team/app:v1", "app")
 		w.storeScanReport("team/app", d, &metav1.Finding{Id: "CVE-1", Severity: metav1.Severity_SEVERITY_HIGH})
 		w.push("team/app:v2", "app")
-		w.must(w.View(t.Context(), meta.Read{}, func(v *meta.View) error {
+		w.must(w.View(w.t.Context(), meta.Read{}, func(v *meta.View) error {
 			pull, err := v.JudgePull("team/app", "v2", d, 0)
 			if meta.KindOf(pull.Refusal) != metav1.Kind_KIND_DENIED {
 				t.Errorf("the pull got %v", pull.Refusal)
+			}
+			return err
+		}))
+	})
+}
+
+func TestAnOutdatedScanIsReportedAndExplainRequestsItsRescan(t *testing.T) {
+	withPolicyRig(t, func(w *policyRig) {
+		w.do(`set_scanners {scanners {name: "trivy" database_time: 2 database_age: 1}}`)
+		w.apply("vulnerability_policies: [{name: g, repositories: team/**, tags: prod-*, severity: high}]\n")
+		d := w.push("team/app:v1", "app")
+		w.propose(&metav1.Command{Kind: &metav1.Command_PutReport{PutReport: &metav1.PutReport{
+			Repository: "team/app", Digest: d.Bytes(), Scanner: "trivy",
+			Report: &metav1.Report{Outcome: metav1.ScanOutcome_SCAN_OUTCOME_DONE, DatabaseTime: 1},
+		}}})
+		w.wantVulnerability("search CVE-1", "images whose scan is outdated")
+		w.wantOutput("explain team/app:v1", "none, in an outdated scan")
+		req := &adminv1.ExplainVerdictRequest{Repository: "team/app", Reference: "v1", Tag: "prod-1"}
+		res, err := adminv1connect.NewVerdictServiceClient(w.client(), remotetest.URL).ExplainVerdict(w.t.Context(), req)
+		w.must(err)
+		w.must(w.View(w.t.Context(), meta.Read{}, func(v *meta.View) error {
+			wanted, err := v.Wanted(metav1.Examination_EXAMINATION_SCAN, 9)
+			if res.GetStanding() != rulePending || len(wanted) != 1 {
+				t.Errorf("got %s and the requests %v", res.GetStanding(), wanted)
 			}
 			return err
 		}))

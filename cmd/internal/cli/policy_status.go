@@ -100,6 +100,8 @@ func formatVulnerabilities(t *adminv1.TagVerdict) string {
 		return "not scanned"
 	case t.GetScanned() < t.GetPlatforms():
 		return fmt.Sprintf("%s in %d of %d platforms", text, t.GetScanned(), t.GetPlatforms())
+	case t.GetOutdated() > 0:
+		return text + ", in an outdated scan"
 	default:
 		return text
 	}

@@ -360,7 +360,7 @@ func TestMirrorsAndImportsDoNotCountAsPulls(t *testing.T) {
 		owner.wantOutput("verify team/dr")
 		awaitPullReports()
 		source.wantEqual(source.lastPulled(1), "build-1 build-2")
-		target.wantEqual(target.lastPulled(1), "build-2")
+		target.wantEqual(target.lastPulled(1), "build-1 build-2 build-3") // a pull would displace the imported tags
 
 		// A pull-through cache uses the same client as the mirror.
 		_, err := target.client.HeadManifest(target.t.Context(), appRepository, "build-3")

@@ -22,6 +22,8 @@ func writePackageCoverage(w io.Writer, res *adminv1.SearchPackagesResponse, unli
 	}
 	warnAboutAccess(w, c.GetAccess())
 	warnAboutLists(w, c, len(res.GetImages()))
+	warnAboutImages(w, c.GetWithoutPrograms(),
+		"with only Trivy's list, which omits most programs that no package manager installed (such as node in its official image)")
 }
 
 // writeScanCoverage says what a vulnerability search has covered.
@@ -43,6 +45,8 @@ func writeScanCoverage(w io.Writer, res *adminv1.SearchImagesResponse, req *admi
 		warnIfNoneSearched(w, c.GetImages(), c.GetUnscanned(), "the last scan of each image is missing or failed")
 	}
 	warnAboutAccess(w, c.GetAccess())
+	warnAboutImages(w, c.GetOutdated(),
+		"whose scan is outdated, and may lack recent vulnerabilities (see `pontoon status` and `pontoon vulnerability scan --help`)")
 	warnAboutImages(w, c.GetTruncated(), "whose report omits the least severe vulnerabilities")
 	warnAboutImages(w, c.GetPackages().GetUnlisted(), "without a package list, in which the name of a source package finds nothing")
 	warnAboutLists(w, c.GetPackages(), found)

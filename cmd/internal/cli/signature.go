@@ -78,6 +78,11 @@ func (a *app) withRevocationRequest(req *adminv1.SetRevocationRequest, cmd *cobr
 			}
 			verb.Say(w, "revoked %s; `pontoon policy status --failing` lists the affected tags", target)
 			verb.Say(w, "revocations are not replicated: repeat this command in each registry that has a replicated copy")
+			if r.GetWhat() != "image" {
+				verb.Say(w, "caches in other clusters keep serving images that this registry deleted before an upgrade to "+
+					"command version 12, because their signatures are unknown: "+
+					"in those clusters, delete the cached repositories with `pontoon repo delete NAME`")
+			}
 			if r.GetRepositories() != "**" {
 				verb.Say(w, "copies in other repositories still pass, including future ones. "+
 					"To revoke it in all repositories, run `pontoon signature revocation create '**' --%s %s --reason TEXT`",

@@ -61,7 +61,8 @@ func diagnoseCreators(v *meta.View, loginsSince map[string]time.Time) findings {
 	for _, x := range all {
 		subject := x.Creator.GetSubject()
 		since, isOIDC := loginsSince[x.Creator.GetSource()]
-		if isOIDC && !x.Paused() && v.Access().CheckCreator(x) == nil && lastLogin(v.Access(), subject).Before(since) {
+		last, _ := v.Access().LastSignOn(subject)
+		if isOIDC && !x.Paused() && v.Access().CheckCreator(x) == nil && last < since.UnixNano() {
 			names = append(names, x.Name+" of "+subject)
 		}
 	}
@@ -69,18 +70,5 @@ func diagnoseCreators(v *meta.View, loginsSince map[string]time.Time) findings {
 		return nil
 	}
 	return warning("access", "replication rules or webhooks run for users whose last single sign-on has expired (%d, including %s): "+
-		"run `pontoon user disable NAME` if a user has left, and otherwise have the user log in, or let a robot apply these objects",
-		len(names), firstNames(names))
-}
-
-func lastLogin(access meta.Access, subject string) time.Time {
-	account := access.Account(subject)
-	last := max(account.GetChanged().GetWallTime(), account.GetLastUsed())
-	_ = access.EachSecret(subject, func(s meta.SecretItem) bool { // the View retains a storage error
-		if s.GetTraded() {
-			last = max(last, s.GetCreated().GetWallTime())
-		}
-		return true
-	})
-	return time.Unix(0, last)
+		meta.SignOnAdvice, len(names), firstNames(names))
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/pontoon-registry/pontoon/cluster/refusal"
 	"github.com/pontoon-registry/pontoon/cmd/config"
 	"github.com/pontoon-registry/pontoon/cmd/internal/bucket"
+	"github.com/pontoon-registry/pontoon/meta"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 	checkupv1 "github.com/pontoon-registry/pontoon/proto/pontoon/checkup/v1"
 )
@@ -32,6 +33,8 @@ type Config struct {
 	Htpasswd func() string
 	// Users returns the sorted user names of the htpasswd file. It is used only if Htpasswd is nil.
 	Users func() []string
+	// CurrentUsers is used by the upgrade check. It is optional.
+	CurrentUsers meta.CurrentUsers
 	// NodeStatus is like Status, but does not collect the jobs of other nodes. It is optional.
 	NodeStatus func(context.Context) *adminv1.GetStatusResponse
 	// Remotes returns the warnings about remote registries. It is optional.

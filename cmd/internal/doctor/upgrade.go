@@ -9,7 +9,7 @@ import (
 // checkUpgrade warns of the effects of finalizing a pending upgrade. Unlike the leader's job, it runs on the first upgraded node.
 func (n *Node) checkUpgrade(ctx context.Context) (out findings) {
 	err := n.Cluster.View(ctx, meta.Read{Local: true}, func(v *meta.View) error {
-		effects, err := v.CheckUpgrade(n.Now().UnixNano())
+		effects, err := v.CheckUpgradeWith(n.Now().UnixNano(), n.CurrentUsers.For(ctx))
 		for _, effect := range effects {
 			out = append(out, warning("upgrade", "%s", effect)...)
 		}

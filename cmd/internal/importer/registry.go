@@ -96,6 +96,18 @@ func sorted(names iter.Seq2[string, error]) (all []string, err error) {
 // pontoonTarget is the target of an import.
 type pontoonTarget struct{ *registry }
 
+// sourceKey is the context key of the value for meta.HeaderImportedFrom.
+type sourceKey struct{}
+
+// PutManifest sends the source of each tag.
+func (p pontoonTarget) PutManifest(ctx context.Context, repository string, m transfer.Manifest, tag transfer.Tag) error {
+	client := p.client
+	if source, ok := ctx.Value(sourceKey{}).(string); ok && tag.Name != "" {
+		client = client.With(http.Header{meta.HeaderImportedFrom: {source}})
+	}
+	return transfer.Remote(client).PutManifest(ctx, repository, m, tag)
+}
+
 // MountBlob tries to mount a blob even if from is empty, because Pontoon then looks for a repository that the caller may
 // read. An import therefore does not resend content that the target already has.
 func (p pontoonTarget) MountBlob(ctx context.Context, repository string, d meta.Digest, from string) (bool, error) {

@@ -52,6 +52,9 @@ func (r *run) copyAndCompare(ctx context.Context) error {
 		Uploads: transfer.NewUploadsInDirectory(r.target.client, sessionDirectory(), resumableSize),
 	})
 	err := r.walk(ctx, func(ctx context.Context, im transfer.Image) error {
+		if source, ok := r.source.(*registry); ok {
+			ctx = context.WithValue(ctx, sourceKey{}, source.client.Host()+"/"+im.From)
+		}
 		result, err := copier.Copy(ctx, im)
 		if errors.Is(err, transfer.ErrGone) && result.Digest == "" && !r.isNamedExactly(im) {
 			r.report.skip(im, "the source lists this tag, but cannot return it")

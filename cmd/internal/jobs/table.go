@@ -109,6 +109,7 @@ var table = map[string]kind{
 	"issuers":        {"Fetches the keys of token issuers", "check that the node can reach the issuer", 0, runs, runs},
 	"ldap":           {"Checks the LDAP servers", checkLDAP, warns, runs, runs},
 	"ldap-recheck":   {"Updates the groups of LDAP users", checkLDAP, warns, runs, runs},
+	"sso-logins":     {"Warns before the replication rules and webhooks of inactive SSO users stop", readLog, warns, runs, runs},
 	"packages":       {"Indexes the packages in SBOMs", checkDisk, warns, runs, runs},
 	"local-users":    {"Re-encrypts the credentials of local users", checkMembers, warns, runs, waits},
 	"scans":          {"Scans images for vulnerabilities", "check the scanner; see `pontoon policy status`", warns, waits, waits},

@@ -14,7 +14,7 @@ func (r *registry) newAdminAPI(mounts map[string]http.Handler) (http.Handler, er
 	r.configureStorageAdmin(&c)
 	members := membership{r.node, r.shutdown.departure, r.log}
 	c.Ledger, c.Applied, c.Draining = r.storage.LedgerForImages(), r.node.Wait, r.shutdown.draining
-	c.Membership, c.Trust = members, members
+	c.Membership, c.Trust, c.CurrentUsers = members, members, r.auth.CurrentUsers
 	c.Members, c.Protection, c.Doctor = r.status, r.status, r.doctor
 	c.NoRules, c.HasTokenServer = r.cfg.NoTokens(), r.cfg.Auth.Has("token")
 	c.NoDelete, c.ReadOnly = !r.cfg.Storage.Delete, r.cfg.ReadOnly()

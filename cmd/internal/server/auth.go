@@ -28,8 +28,9 @@ func (r *registry) openAuth(context.Context) (err error) {
 	return r.providers.watchLDAP(r.auth, r.metrics)
 }
 
-// openAccountUpdates registers the leader job that rechecks LDAP accounts, and its health check.
+// openAccountUpdates registers the leader jobs for the accounts of identity providers, and the health check of the LDAP job.
 func (r *registry) openAccountUpdates(context.Context) error {
+	addLeaderJob(r.node, "sso-logins", r.auth.WatchSignOns)
 	if p := r.providers; p.ldap != nil {
 		addLeaderJob(r.node, "ldap-recheck", r.auth.Recheck)
 		p.checks = append(p.checks, api.Check{Name: "ldap-recheck", Advisory: true, Run: r.auth.Rechecked})

@@ -16,6 +16,7 @@ func (r *registry) openNode(ctx context.Context) (err error) {
 	c.Settings.Security = r.settings.security()
 	c.Release, c.Seams, c.Tokens = r.process.Release, r.process.faults.Seams(), r.signedTokens()
 	c.Jobs = &r.jobs.health
+	c.CurrentUsers = func(ctx context.Context) func(string) bool { return r.auth.CurrentUsers(ctx) } // r.auth is set later
 	if sim := r.process.Simulation; sim != nil {
 		c.TimeScale, c.Skip = simulatedTimeScale, sim.Skipped()
 	}

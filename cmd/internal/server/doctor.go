@@ -12,7 +12,7 @@ func (r *registry) openDoctor(context.Context) error {
 	c := doctor.Config{
 		Cluster: r.node, InUse: r.cfg, Settings: &r.settings.source, Status: r.status.Status,
 		Htpasswd: r.htpasswdDigest, RemoteNotices: r.outbound.remotes.LocalNotices,
-		Now: r.process.faults.Now(), NodeStatus: r.status.nodeStatus,
+		Now: r.process.faults.Now(), NodeStatus: r.status.nodeStatus, CurrentUsers: r.auth.CurrentUsers,
 	}
 	r.storage.ConfigureDoctor(&c)
 	r.doctor = doctor.NewNode(c)

@@ -12,6 +12,7 @@ import (
 	"github.com/pontoon-registry/pontoon/cluster/standby"
 	"github.com/pontoon-registry/pontoon/cmd/internal/recovery/outdated"
 	"github.com/pontoon-registry/pontoon/cmd/internal/storage"
+	"github.com/pontoon-registry/pontoon/meta"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
@@ -93,6 +94,13 @@ func (r *registry) openStandby(ctx context.Context) error {
 	c.MissingRevocation = func(ctx context.Context, system *metav1.System, revoked int64) (int64, error) {
 		heads, err := outdated.ReadProgress(ctx, system.GetClusterId(), r.stores.First.Archive)
 		return heads.MissingRevocation(system, revoked), err
+	}
+	c.AwaitedRevocation = func(ctx context.Context, cluster string, v *meta.View) (int64, error) {
+		heads, err := outdated.ReadProgress(ctx, cluster, r.stores.First.Archive)
+		if err != nil {
+			return 0, err
+		}
+		return heads.AwaitedRevocation(v)
 	}
 	state, err := standby.Open(c)
 	if err != nil {

@@ -55,6 +55,8 @@ type accessHealth struct {
 	lastSuccess   time.Time
 	// probeRejected records that the probe was rejected too, so a successful probe means that the problem is fixed.
 	probeRejected bool
+	// probeErr is the result of the last probe since the last success. It may also be a timeout.
+	probeErr error
 }
 
 const (
@@ -181,6 +183,13 @@ func (h *storeHealth) rejectedWrite() error {
 	return nil
 }
 
+// probeError returns the error of the last write probe, unless a write has succeeded since.
+func (h *storeHealth) probeError() error {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.writes.probeErr
+}
+
 // SetFixedCredentials records why SIGHUP cannot load new credentials, for the advice in the store's health check.
 func (s *Store) SetFixedCredentials(reason string) {
 	s.health.mu.Lock()
@@ -221,6 +230,10 @@ func (h *storeHealth) runProbe(ctx context.Context) {
 	limited, cancel := context.WithTimeout(ctx, storeRequestTimeout)
 	defer cancel()
 	err := h.probe(limited)
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	access := &h.writes
+	access.probeErr = err
 	reason := ""
 	if err != nil {
 		reason = h.explain(err)
@@ -228,9 +241,6 @@ func (h *storeHealth) runProbe(ctx context.Context) {
 			return // an error that is not a rejection, such as no response, which the circuit breaker handles
 		}
 	}
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	access := &h.writes
 	switch {
 	case reason != "":
 		access.probeRejected = true

@@ -61,9 +61,13 @@ func TestProbeDetectsRejectedWrites(t *testing.T) {
 		p.forbidden.Store(true)
 		time.Sleep(observationTTL + probeInterval)
 		p.checkProblem(t, "keys were rotated", "it rejects writes: mend it")
+		rejected := p.probeError()
 		p.forbidden.Store(false)
 		time.Sleep(2 * probeInterval)
 		p.checkProblem(t, "they are right again", "")
+		if accepted := p.probeError(); !errors.Is(rejected, errForbidden) || accepted != nil {
+			t.Errorf("the probes returned %v and %v", rejected, accepted)
+		}
 	})
 }
 

@@ -8,6 +8,8 @@ import (
 	"sync"
 	"time"
 
+	"google.golang.org/grpc"
+
 	"github.com/pontoon-registry/pontoon/blobs"
 	"github.com/pontoon-registry/pontoon/blobs/fs"
 	"github.com/pontoon-registry/pontoon/blobs/s3"
@@ -37,6 +39,10 @@ func (m *Member) newStoreIdentity(mark *owner.HeldMark) *owner.Watch {
 		},
 		Markable: mark.Prove, Regional: m.checkHomeStore, RegionAdvice: m.regionAdvice(),
 		Moved: func() string { return s.Roles().problem },
+		Removed: func(ctx context.Context) (string, error) {
+			primary := s.Primary()
+			return replica.ExplainRemoved(ctx, n, primary.driverObjects, primary.Location)
+		},
 		Misplaced: func(ctx context.Context) (bool, error) {
 			return !s.HasReplica(), s.Roles().checkNotExchanged(ctx, n.ClusterID())
 		},
@@ -63,7 +69,14 @@ func (m *Member) newStoreIdentity(mark *owner.HeldMark) *owner.Watch {
 	}
 	host := n.Transport()
 	if host != nil {
-		c.Others = func(ctx context.Context, keys []string) []owner.Sight { return queryPeerStores(ctx, n, keys) }
+		c.Others = func(ctx context.Context, keys []string) []owner.Sight {
+			return queryPeerStores(ctx, n, func(ctx context.Context, conn grpc.ClientConnInterface, into *owner.Sight) {
+				owner.Ask(ctx, conn, keys, into)
+			})
+		}
+	}
+	if host != nil && m.cfg.ReadOnly() == nil {
+		c.Writers = func(ctx context.Context) []owner.Sight { return queryPeerStores(ctx, n, owner.AskToWrite) }
 	}
 	watch := owner.NewWatch(s.Primary().ownerStore(), c, m.log)
 	if host != nil {
@@ -88,6 +101,8 @@ func (s *Store) ownerStore() owner.Store {
 		Blobs: s.Blobs, Objects: s.driverObjects, Markers: s.Objects, Place: s.Location, Ask: s.question, Hint: s.hint,
 		NoBucket: func(err error) bool { return errors.Is(err, s3.ErrNoBucket) },
 		Heard:    func(err error) { s.health.record(&s.health.reads, err) },
+		TryWrite: func(ctx context.Context) error { return s.health.probe(ctx) },
+		WriteErr: s.health.probeError,
 		Refused: func() error {
 			if s.RejectsRequests() {
 				return errStoreRejects
@@ -105,8 +120,11 @@ func (s *Store) ownerStore() owner.Store {
 	return adapter
 }
 
-// queryPeerStores asks all other members concurrently whether their stores have the keys.
-func queryPeerStores(ctx context.Context, n *cluster.Node, keys []string) []owner.Sight {
+// storeQuestion asks one member about its store.
+type storeQuestion func(ctx context.Context, conn grpc.ClientConnInterface, into *owner.Sight)
+
+// queryPeerStores asks all other members concurrently about their stores.
+func queryPeerStores(ctx context.Context, n *cluster.Node, ask storeQuestion) []owner.Sight {
 	ctx, cancel := context.WithTimeout(ctx, peerStoreTimeout)
 	defer cancel()
 	var members []cluster.Member
@@ -121,7 +139,7 @@ func queryPeerStores(ctx context.Context, n *cluster.Node, keys []string) []owne
 		out[i] = owner.Sight{Node: cmp.Or(m.GetName(), m.GetId()), Leads: m.Leader, Silent: true}
 		wg.Go(func() {
 			if conn, err := n.Transport().Conn(m.GetId(), transport.Control); err == nil {
-				owner.Ask(ctx, conn, keys, &out[i])
+				ask(ctx, conn, &out[i])
 			}
 		})
 	}

@@ -33,11 +33,24 @@ func (in *Inventory) checkRules(
 	return p, err
 }
 
+// checkStoreRules is checkRules for a store and its marker location.
+func (in *Inventory) checkStoreRules(ctx context.Context, s *Store, p verification.Placement) (verification.Placement, error) {
+	p, err := in.checkRules(ctx, s.bucket, p)
+	for _, folder := range s.markerLocation.folders {
+		var markerErr error
+		if p, markerErr = in.checkRules(ctx, folder, p); markerErr != nil {
+			const text = "the marker location %s has a rule that affects markers as it would affect layers: %w"
+			return p, errors.Join(err, fmt.Errorf(text, s.markerLocation.Name, markerErr))
+		}
+	}
+	return p, err
+}
+
 // InspectPrimary implements Site.Inspect for the primary store, the imported stores and the backups.
 func (in *Inventory) InspectPrimary(ctx context.Context, roles Roles) (p verification.Placement, err error) {
 	p.OnDataDisk = in.OnDataDisk(roles.Primary.Settings)
 	if len(in.member.RegionalStores(ctx)) == 0 {
-		p, err = in.checkRules(ctx, roles.Primary.bucket, p)
+		p, err = in.checkStoreRules(ctx, roles.Primary, p)
 	}
 	for _, old := range in.member.ServingImports(ctx) {
 		var importErr error
@@ -78,7 +91,7 @@ func (in *Inventory) InspectReplica(ctx context.Context, roles Roles) (p verific
 	for _, old := range in.member.ServingImports(ctx) {
 		p.WithOtherStore = max(p.WithOtherStore, in.compareLocations(own, old.Storage))
 	}
-	return in.checkRules(ctx, roles.Replica.bucket, p)
+	return in.checkStoreRules(ctx, roles.Replica, p)
 }
 
 // placeReplica compares a replica, and the marker location that a failover needs too, with the data disk and the primary store.
@@ -103,7 +116,7 @@ func (in *Inventory) InspectRegion(ctx context.Context, region string) (p verifi
 			p.MayShareSite = true
 		}
 	}
-	return in.checkRules(ctx, in.member.Stores.Regional[region].bucket, p)
+	return in.checkStoreRules(ctx, in.member.Stores.Regional[region], p)
 }
 
 // mayShareSite reports whether two stores use one service. Only the operator knows whether that service spans several sites.

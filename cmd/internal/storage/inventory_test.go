@@ -17,17 +17,41 @@ import (
 )
 
 // The server responds as in https://docs.aws.amazon.com/AmazonS3/latest/API/API_GetBucketLifecycleConfiguration.html.
+func serveExpiration(t *testing.T, prefix string) *httptest.Server {
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
+		if !req.URL.Query().Has("lifecycle") {
+			w.WriteHeader(http.StatusMethodNotAllowed)
+			return
+		}
+		fmt.Fprintf(w, "<LifecycleConfiguration><Rule><Filter><Prefix>%s</Prefix></Filter><Status>Enabled</Status>"+
+			"<Expiration><Days>30</Days></Expiration></Rule></LifecycleConfiguration>", prefix)
+	}))
+	t.Cleanup(server.Close)
+	return server
+}
+
+func TestTheRulesOfAMarkerLocationCountIfTheyMatchTheMarkers(t *testing.T) {
+	for prefix, wantProblem := range map[string]bool{"": true, "_objects/": true, "pontoon-marker/": true, "logs/": false} {
+		c := parseConfig(t, "version: 0.1\nstorage: {s3: {bucket: markers, region: us-east-1, "+
+			"accesskey: a, secretkey: b, forcepathstyle: true, regionendpoint: '"+serveExpiration(t, prefix).URL+"'}}")
+		location, err := openMarkerLocation(t.Context(), &c.Storage, "storage.marker")
+		if err != nil {
+			t.Fatal(err)
+		}
+		in := &Inventory{cfg: c.Config}
+		p, err := in.checkStoreRules(t.Context(), &Store{markerLocation: location}, verification.Placement{})
+		if (err != nil) != wantProblem || p.RulesUnread {
+			t.Errorf("prefix %q: got %+v, %v", prefix, p, err)
+		}
+		if err := location.closeDriver(); err != nil {
+			t.Error(err)
+		}
+	}
+}
+
 func TestTheRulesOfAnImportedBucketCountIfTheyMatchItsLayers(t *testing.T) {
 	for prefix, wantProblem := range map[string]bool{"": true, "root/docker/": true, "root/logs/": false} {
-		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
-			if !req.URL.Query().Has("lifecycle") {
-				w.WriteHeader(http.StatusMethodNotAllowed)
-				return
-			}
-			fmt.Fprintf(w, "<LifecycleConfiguration><Rule><Filter><Prefix>%s</Prefix></Filter><Status>Enabled</Status>"+
-				"<Expiration><Days>30</Days></Expiration></Rule></LifecycleConfiguration>", prefix)
-		}))
-		t.Cleanup(server.Close)
+		server := serveExpiration(t, prefix)
 		c := parseConfig(t, "version: 0.1\nstores: [{name: old, s3: {bucket: old, rootdirectory: /root, region: us-east-1, "+
 			"accesskey: a, secretkey: b, forcepathstyle: true, regionendpoint: '"+server.URL+"'}}]")
 		in := &Inventory{cfg: c.Config}

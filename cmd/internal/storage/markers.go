@@ -19,7 +19,9 @@ import (
 type markerLocation struct {
 	*owner.Location
 	// bucket is nil for a directory.
-	bucket      *bucket.Bucket
+	bucket *bucket.Bucket
+	// folders has the bucket below each of bucket.MarkerFolders, for its lifecycle rules.
+	folders     []*bucket.Bucket
 	closeDriver func() error
 }
 
@@ -33,7 +35,15 @@ func openMarkerLocation(ctx context.Context, c *config.StorageConfig, section st
 		if err != nil {
 			return markerLocation{}, fmt.Errorf("open %s.%s: %w", section, c.Driver, err)
 		}
-		return markerLocation{&owner.Location{Name: c.Place(), Markers: newMarkers(b.Driver, b.Archive, "", nil)}, b, b.Close}, nil
+		l := markerLocation{&owner.Location{Name: c.Place(), Markers: newMarkers(b.Driver, b.Archive, "", nil)}, b, nil, b.Close}
+		for _, name := range bucket.MarkerFolders {
+			folder, err := bucket.Open(ctx, c.Below(name).ForBucket())
+			if err != nil {
+				return markerLocation{}, errors.Join(fmt.Errorf("open %s.%s: %w", section, c.Driver, err), l.closeDriver())
+			}
+			l.folders, l.closeDriver = append(l.folders, folder), l.closingAlso(folder.Close)
+		}
+		return l, nil
 	}
 	dir, err := fs.Open(ctx, fs.Config{Root: c.Filesystem.RootDirectory, Existing: true})
 	if err != nil {
@@ -53,7 +63,7 @@ func openMarkerLocation(ctx context.Context, c *config.StorageConfig, section st
 		Name:    c.Place(),
 		Markers: newMarkers(dir, dir.Archive(), "", nil),
 		Prepare: prepare,
-	}, nil, dir.Close}, nil
+	}, nil, nil, dir.Close}, nil
 }
 
 // closingAlso returns a function that calls closeStore, and closes the location.

@@ -30,10 +30,14 @@ func (m *Member) openRegions() {
 	}
 	probeWrite := func(ctx context.Context, region string) error {
 		system, err := m.node.System()
-		if err != nil || m.Stores.Regional[region].markers.StoresProbes() { // Only real writes then show a problem.
+		if err != nil {
 			return err
 		}
-		return m.Stores.Regional[region].probeWrite(ctx, system.GetEpoch())
+		s := m.Stores.Regional[region]
+		if s.markers.StoresProbes() { // Only real writes and the rarer probes of the node's own store then show a problem.
+			return s.health.probeError()
+		}
+		return s.probeWrite(ctx, system.GetEpoch())
 	}
 	m.Regions = replica.NewRegions(replica.RegionsConfig{
 		Ledger:    m.ledger,

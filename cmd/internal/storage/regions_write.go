@@ -146,6 +146,18 @@ func (m *Member) substituteStore(ctx context.Context) (substitute replica.Region
 	return substitute, found
 }
 
+// hasWritableRegion reports whether this node's region has one of several stores, and the node can write to any of them. Its own store
+// counts too, because the probes notice a recovery earlier than Identity.Reachable.
+func (m *Member) hasWritableRegion(ctx context.Context) bool {
+	if m.Regions == nil {
+		return false
+	}
+	stores := m.Regions.Stores(ctx)
+	isHome := func(s replica.RegionStore) bool { return s.Region == m.Regions.Home() }
+	isWritable := func(s replica.RegionStore) bool { return s.Writable() && m.isUsable(s) }
+	return len(stores) > 1 && slices.ContainsFunc(stores, isHome) && slices.ContainsFunc(stores, isWritable)
+}
+
 // admitWrite returns an error if this node has no store for new layers.
 func (m *Member) admitWrite(ctx context.Context) error {
 	if _, found := m.substituteStore(ctx); found {

@@ -98,11 +98,8 @@ func (m *Member) CheckSameStore(ctx context.Context) error {
 		return nil
 	}
 	unusable := m.Identity.Problem() != "" || m.Identity.Reachable() != nil
-	if _, found := m.substituteStore(ctx); found && unusable {
-		stores, _ := readLocal(ctx, m.node, regionStoresOf) // Another check reports an unreadable state.
-		if stores.Named(m.Regions.Home()) != nil {
-			return nil
-		}
+	if unusable && m.hasWritableRegion(ctx) {
+		return nil
 	}
 	return m.Identity.Ready(ctx)
 }

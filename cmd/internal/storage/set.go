@@ -136,16 +136,25 @@ func (s *Set) RenewCredentials(ctx context.Context, c *config.Config) (err error
 			err = errors.Join(err, s.renewCredentials(ctx, section, b, *settings))
 		}
 	}
+	renewMarker := func(section string, l markerLocation, settings *config.StorageConfig) {
+		renew(section, l.bucket, settings)
+		if settings == nil || !settings.IsBucket() {
+			return
+		}
+		for i, folder := range l.folders {
+			renew(section, folder, new(settings.Below(bucket.MarkerFolders[i])))
+		}
+	}
 	renew(c.StorageSection(), s.First.bucket, &c.Storage)
 	for _, region := range c.OtherRegions() {
 		if store := s.Regional[region.Name]; store != nil { // A new entry needs a restart.
 			renew(region.Section, store.bucket, &region.Storage)
 		}
 	}
-	renew("storage.marker", s.First.markerLocation.bucket, c.Storage.Marker)
+	renewMarker("storage.marker", s.First.markerLocation, c.Storage.Marker)
 	if s.HasReplica() {
 		renew("replica", s.Second.bucket, &c.Replica.Storage)
-		renew("replica.marker", s.Second.markerLocation.bucket, c.Replica.Storage.Marker)
+		renewMarker("replica.marker", s.Second.markerLocation, c.Replica.Storage.Marker)
 	}
 	return err
 }

@@ -1,12 +1,12 @@
 package pkgindex
 
 // imageCounts adds up the image rows of a repository, so that a search reports its coverage without reading them.
-type imageCounts struct{ images, unlisted, partial, unread int64 }
+type imageCounts struct{ images, unlisted, partial, unread, withoutPrograms int64 }
 
 func countsKey(repository string) []byte { return append([]byte{rowCounts}, repository...) }
 
 func decodeCounts(row []byte) (c imageCounts) {
-	for _, field := range []*int64{&c.images, &c.unlisted, &c.partial, &c.unread} {
+	for _, field := range []*int64{&c.images, &c.unlisted, &c.partial, &c.unread, &c.withoutPrograms} {
 		var n uint32
 		n, row = cutNumber(row)
 		*field = int64(n)
@@ -15,7 +15,7 @@ func decodeCounts(row []byte) (c imageCounts) {
 }
 
 func (c *imageCounts) encode() []byte {
-	return appendNumbers(nil, uint32(c.images), uint32(c.unlisted), uint32(c.partial), uint32(c.unread))
+	return appendNumbers(nil, uint32(c.images), uint32(c.unlisted), uint32(c.partial), uint32(c.unread), uint32(c.withoutPrograms))
 }
 
 // add counts the row of an image n times. A nil row is not an image.
@@ -28,6 +28,8 @@ func (c *imageCounts) add(row []byte, n int64) {
 		c.unlisted += n
 	} else if row[0]&imagePartial != 0 {
 		c.partial += n
+	} else if row[0]&imageWithoutPrograms != 0 {
+		c.withoutPrograms += n
 	}
 	if row[0]&imageUnread != 0 {
 		c.unread += n

@@ -11,11 +11,14 @@ import (
 	"github.com/pontoon-registry/pontoon/meta"
 )
 
-func components(list string) string { return `{"bomFormat":"CycloneDX","components":[` + list + "]}" }
+func components(list string) string { return imageBOM + list + "]}" }
 
 func withURL(name, purl string) string {
 	return components(fmt.Sprintf(`{"name":%q,"purl":%q}`, name, purl))
 }
+
+// spdxImage is the package that describes the image itself.
+const spdxImage = `{"name":"image","primaryPackagePurpose":"CONTAINER"},`
 
 func spdx2(packages, more string) string {
 	return `{"spdxVersion":"SPDX-2.3","packages":[` + packages + "]" + more + "}"
@@ -31,6 +34,7 @@ const spdx3 = `{"@context":"https://spdx.org/rdf/3.0.1/spdx-context.jsonld","@gr
 	{"type":"software_Package","spdxId":"urn:a","name":"a","software_packageVersion":"1.2","software_packageUrl":"pkg:npm/first"},
 	{"type":"expandedlicensing_DisjunctiveLicenseSet","spdxId":"urn:set","expandedlicensing_member":["https://spdx.org/licenses/MIT",
 		{"type":"simplelicensing_LicenseExpression","spdxId":"urn:l","simplelicensing_licenseExpression":"ISC"},"urn:set"]},
+	{"type":"software_Package","spdxId":"urn:image","name":"image","software_primaryPurpose":"container"},
 	{"type":"software_Sbom","element":[{"type":"ai_AIPackage","name":"b",
 		"externalIdentifier":[{"type":"ExternalIdentifier","externalIdentifierType":"packageUrl","identifier":"pkg:npm/second"}]}]}]}`
 
@@ -38,9 +42,10 @@ func TestPackagesAreFoundAsAdvisoriesNameThem(t *testing.T) {
 	const xz = `name: "xz@5.6"; name: "xz-utils" exact: true; purl: "pkg:deb/debian/xz-utils@5.6.0-2?arch=source"`
 	for name, c := range map[string]struct{ document, requests string }{
 		"source in URL":  {withURL("liblzma5", "pkg:deb/debian/liblzma5@9?arch=all&upstream=xz-utils%405.6.0-2"), xz},
-		"source in SPDX": {spdx2(`{"name":"liblzma5","versionInfo":"9","sourceInfo":"built package from: xz-utils 5.6.0-2"}`, ""), xz},
+		"source in SPDX": {spdx2(spdxImage+`{"name":"liblzma5","versionInfo":"9","sourceInfo":"built package from: xz-utils 5.6.0-2"}`, ""), xz},
 		"source in tag-value": {
-			"SPDXVersion: SPDX-2.3\nPackageName: liblzma5\nPackageSourceInfo: <text>built package from: xz-utils 5.6.0-2</text>", xz,
+			"SPDXVersion: SPDX-2.3\nPackageName: image\nPrimaryPackagePurpose: CONTAINER\n" +
+				"PackageName: liblzma5\nPackageSourceInfo: <text>built package from: xz-utils 5.6.0-2</text>", xz,
 		},
 		"source in property": {components(`{"name":"liblzma5","version":"5.6.0-2","purl":"pkg:deb/debian/liblzma5",
 			"properties":[{"name":"aquasecurity:trivy:SrcName","value":"xz-utils"}]}`), xz},
@@ -56,13 +61,13 @@ func TestPackagesAreFoundAsAdvisoriesNameThem(t *testing.T) {
 		"no URL":               {bom("org.acme:ldap@3"), `purl: "pkg:maven/org.acme/ldap@3"; purl: "pkg:maven/ldap"`},
 		"downgrade":            {bom("xz@5.6.1+really5.4.5-1"), `name: "xz@5.4"; name: "xz@5.*.5"; name: "xz@5.6.1"`},
 		"unknown version":      {bom("log4j@UNKNOWN"), `name: "log4j" version: "2.14"`},
-		"license reference": {spdx2(`{"name":"a","licenseDeclared":"LicenseRef-01"}`,
+		"license reference": {spdx2(spdxImage+`{"name":"a","licenseDeclared":"LicenseRef-01"}`,
 			`,"hasExtractedLicensingInfos":[{"licenseId":"LicenseRef-01","name":"GNU-AFFERO-GPL-3.0"}]`),
 			`license: "*GPL*"; license: "AGPL-3.0"; license: "LicenseRef-01"`},
 		"license evidence":   {components(`{"name":"a","evidence":{"licenses":[{"license":{"id":"ISC"}}]}}`), `license: "ISC"`},
 		"license name":       {components(`{"name":"a","licenses":[{"license":{"name":"GNU GPLv2"}}]}`), `license: "GPL"; license: "GPL-2.0"`},
 		"unused field":       {components(`{"name":"a","patentAssertions":[{"asserter":"vendor"}]}`), `name: "a"`},
-		"large unused field": {spdx2(`{"hasFiles":[`+strings.Repeat(`"a\"]},",`, 1<<19)+`""],"name":"a"}`, ""), `name: "a"`},
+		"large unused field": {spdx2(spdxImage+`{"hasFiles":[`+strings.Repeat(`"a\"]},",`, 1<<19)+`""],"name":"a"}`, ""), `name: "a"`},
 		"SPDX 3":             {spdx3, `purl: "pkg:npm/first@1.2" license: "MIT AND ISC"; purl: "pkg:npm/second"`},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -91,6 +96,7 @@ func TestADocumentWithoutTheImagesContentsIsNoCompleteList(t *testing.T) {
 		"directory":        {`{"bomFormat":"CycloneDX","metadata":{"component":{"name":".","type":"file"}},"components":[{"name":"a"}]}`, "1/0/1"},
 		"VEX of an image": {`{"bomFormat":"CycloneDX","metadata":{"component":{"name":"i","type":"container"}},
 			"components":[{"name":"a","purl":"pkg:deb/debian/a?upstream=b"}],"vulnerabilities":[{"id":"CVE-1"}]}`, "1/0/1"},
+		"no subject":  {`{"bomFormat":"CycloneDX","components":[{"name":"a","purl":"pkg:pypi/a"}]}`, "1/0/1"},
 		"application": {subject + `,"components":[{"name":"b"}]}`, "1/0/1"},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -161,6 +167,27 @@ func TestAScannersListIsPartialWithoutSourcesOrSupport(t *testing.T) {
 		r.finds(`name: "glibc"`, "[app:v1] 1/0/0")
 		r.do(`put_report {repository: "app" digest: %q scanner: "s" report {outcome: SCAN_OUTCOME_UNSCANNABLE}}`, image.digest.Bytes())
 		r.finds(`name: "glibc"`, "[app:v1] 1/0/1")
+	})
+}
+
+func TestTrivysListsAreCountedUntilAnotherListHasThePrograms(t *testing.T) {
+	simulate(t, func(r *registry) {
+		want := func(n int64) {
+			r.Helper()
+			r.finds(`name: "node"`, "[] 2/0/0")
+			if res, err := r.search(`name: "node"`, 1); err != nil || res.GetCoverage().GetWithoutPrograms() != n {
+				r.Errorf("got %v, %v; want %d", res, err, n)
+			}
+		}
+		scanned, attached := r.image("app", "scanned"), r.image("app", "attached")
+		r.report("app", scanned, "")
+		list := r.blob("lists", cycloneDX, `{"bomFormat":"CycloneDX","components":[{"name":"stdlib","purl":"pkg:golang/stdlib"}]}`)
+		r.do(`put_package_list {image: %q scanner: "s" digest: %q}`, scanned.digest.Bytes(), list.digest.Bytes())
+		r.attach("app", attached, r.fixture("trivy.cdx.json"))
+		want(2)
+		r.shows(scanned, "no package manager installed")
+		r.attach("app", scanned, r.fixture("syft.cdx.json"))
+		want(1)
 	})
 }
 

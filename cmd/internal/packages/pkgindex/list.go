@@ -84,7 +84,10 @@ func (r *reader) documentsOf(v *meta.View, image meta.ManifestName, ids *idSet) 
 		problem := "the platform " + cmp.Or(platform, image.Digest.String()) + " has no package list"
 		out = append(out, &adminv1.PackageDocument{Image: image.Digest.String(), Platform: platform, Problem: problem})
 	}
-	isComplete := slices.ContainsFunc(sources.all, func(s meta.PackageSource) bool { return r.document(s).extent == sbom.Complete })
+	best := sbom.NoContents
+	for _, source := range sources.all {
+		best = max(best, r.document(source).extent)
+	}
 	for _, source := range r.withReport(sources).all {
 		d := r.document(source)
 		r.eachPackage(d.id, ids.add)
@@ -95,7 +98,8 @@ func (r *reader) documentsOf(v *meta.View, image meta.ManifestName, ids *idSet) 
 				d.problem = cmp.Or(d.problem, "the document is missing from the store: push it again, or scan the image again")
 			}
 		}
-		if isComplete || d.id == 0 || d.problem != "" {
+		isSuperseded := best == sbom.Complete || (best == sbom.WithoutPrograms && d.extent < best)
+		if isSuperseded || d.id == 0 || d.problem != "" {
 			omission = ""
 		}
 		out = append(out, &adminv1.PackageDocument{
@@ -108,9 +112,10 @@ func (r *reader) documentsOf(v *meta.View, image meta.ManifestName, ids *idSet) 
 }
 
 var omissions = map[sbom.Extent]string{
-	sbom.NoContents:     "the document does not list the contents of the image: attach an SBOM of the image, or scan it with Trivy",
-	sbom.WithoutBase:    "the document may lack the packages of the base image: attach an SBOM of the whole image",
-	sbom.WithoutSources: "the list names no source packages: scan the image again, or attach an SBOM from Syft or Trivy",
+	sbom.NoContents:      "the document does not list the contents of the image: attach an SBOM of the image, or scan it with Trivy",
+	sbom.WithoutBase:     "the document may lack the packages of the base image: attach an SBOM of the whole image",
+	sbom.WithoutSources:  "the list names no source packages: scan the image again, or attach an SBOM from Syft or Trivy",
+	sbom.WithoutPrograms: "Trivy omits most programs that no package manager installed: to list them, attach an SBOM from Syft",
 }
 
 // fileName returns "" for a source that cannot be downloaded.

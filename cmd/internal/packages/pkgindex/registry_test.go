@@ -216,6 +216,9 @@ func (r *registry) delete(repository string, d descriptor) {
 	r.do(`delete_manifest {repository: %q digest: %q}`, repository, d.digest.Bytes())
 }
 
+// imageBOM starts a document whose subject is an image.
+const imageBOM = `{"bomFormat":"CycloneDX","metadata":{"component":{"name":"image","type":"container"}},"components":[`
+
 // bom returns a document with packages of the form NAME or NAME@VERSION.
 func bom(packages ...string) string {
 	var components []string
@@ -223,7 +226,7 @@ func bom(packages ...string) string {
 		name, version, _ := strings.Cut(p, "@")
 		components = append(components, fmt.Sprintf(`{"name":%q,"version":%q}`, name, version))
 	}
-	return `{"bomFormat":"CycloneDX","components":[` + strings.Join(components, ",") + "]}"
+	return imageBOM + strings.Join(components, ",") + "]}"
 }
 
 func (r *registry) fixture(name string) string {

@@ -14,7 +14,7 @@ import (
 )
 
 // format must change with the rows, the terms or the results of sbom.Parse. An index in another format is rebuilt.
-const format = 5
+const format = 6
 
 // Packages and documents have sequential IDs, which are never reused. A search goes from terms to packages, from packages to
 // documents, and from documents to images. Numbers are big-endian in keys, and varints in values.
@@ -50,6 +50,8 @@ const (
 	imageLost
 	// imageListed is set if a source lists the contents of the image.
 	imageListed
+	// imageWithoutPrograms is set if the best source has the extent sbom.WithoutPrograms.
+	imageWithoutPrograms
 )
 
 func idKey(row byte, id uint32) []byte { return binary.BigEndian.AppendUint32([]byte{row}, id) }
@@ -150,8 +152,11 @@ func (r *reader) document(source meta.PackageSource) (d document) {
 	d.packages, b = cutNumber(b)
 	extent, b := cutNumber(b)
 	d.extent = sbom.Extent(extent)
-	if source.Unassessed {
+	switch {
+	case source.Unassessed:
 		d.extent = min(d.extent, sbom.WithoutBase)
+	case source.Place == "scanner" && (d.extent == sbom.WithoutBase || d.extent == sbom.Complete):
+		d.extent = sbom.WithoutPrograms // Trivy has read the whole image, although its list does not name the image
 	}
 	d.format, d.problem, _ = strings.Cut(string(b), "\x00")
 	return d

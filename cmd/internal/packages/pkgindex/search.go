@@ -106,6 +106,7 @@ func (x *Index) query(
 			c.Images += n.images
 			c.Unlisted += n.unlisted
 			c.Partial += n.partial
+			c.WithoutPrograms += n.withoutPrograms
 			c.UnknownVersion += unknown.countImages(repository)
 			c.OtherGroup += similar.countImages(repository)
 			if n.unread > 0 {

@@ -208,8 +208,10 @@ func (w *writer) imageRow(sources []meta.PackageSource) []byte {
 	if extent > sbom.NoContents {
 		row[0] |= imageListed
 	}
-	if extent < sbom.Complete {
+	if extent < sbom.WithoutPrograms {
 		row[0] |= imagePartial
+	} else if extent == sbom.WithoutPrograms {
+		row[0] |= imageWithoutPrograms
 	}
 	return row
 }

@@ -12,7 +12,9 @@ const (
 	WithoutBase
 	// WithoutSources describes a document that has libraries of a distribution, but names no source package.
 	WithoutSources
-	// Complete describes any other document.
+	// WithoutPrograms describes a document of Trivy, which omits most programs that no package manager installed.
+	WithoutPrograms
+	// Complete describes any other document that has the packages of a distribution, or the image as its subject.
 	Complete
 )
 
@@ -23,6 +25,8 @@ type contents struct {
 	hasSystem, hasVulnerabilities             bool
 	// hasSubject is true if one of the items is the document's subject.
 	hasSubject bool
+	// byTrivy is true if an item names its source package as only Trivy does.
+	byTrivy bool
 }
 
 func (c *contents) count(it item, purl string) {
@@ -53,10 +57,10 @@ func (c *contents) extent() Extent {
 		return WithoutBase
 	case c.hasLibraries && !c.hasSources: // Syft omits a source that equals its package, which is rare for a library
 		return WithoutSources
-	case c.hasDistribution:
-		return Complete
-	case c.images > 1, c.images == 0 && c.hasSubject: // ko names the base image as a second image
+	case !c.hasDistribution && c.images != 1: // ko names the base image as a second image
 		return WithoutBase
+	case c.byTrivy:
+		return WithoutPrograms
 	}
 	return Complete
 }

@@ -22,6 +22,7 @@ type item struct {
 
 func (p *parser) addItem(it item) error {
 	it.kind = strings.ToLower(it.kind)
+	p.contents.byTrivy = p.contents.byTrivy || it.source != ""
 	for _, purl := range it.urls {
 		if it.source == "" {
 			it.source, it.sourceVersion = upstreamOf(purl)

@@ -123,12 +123,17 @@ func (g *Guard) recordPause(ctx context.Context, s *state) error {
 		cause = s.cause
 	}
 	expires := !s.lacksRevocation && s.findings.missingRevocation() != 0
-	if !supported || (cause == s.cause && !expires) {
+	inCopiedStore := s.keepsCopySuffix()
+	isRecorded := cause == s.cause && inCopiedStore == s.inCopiedStore && !expires
+	if !supported || isRecorded {
 		return nil
 	}
 	age := time.Since(cmp.Or(since, time.Now()))
 	if expires {
 		age = max(age, g.cfg.MaxAge)
+	}
+	if inCopiedStore {
+		cause += copySuffix
 	}
 	if expires || s.lacksRevocation {
 		cause += revocationSuffix

@@ -13,11 +13,13 @@
 //     within a second. Below command version 11, which cannot resume, only the upgraded nodes do that.
 //   - OUTDATED-4: after [Config.MaxAge], it is unready and serves only the local socket. Restarts do not extend that time.
 //     That applies at once if a head of the cluster or of its successor shows a revocation that the cluster lacks, which needs
-//     command version 12. A cluster that is not paused reports such a revocation with the conflict.
+//     command version 12. A revocation of its original pauses a cluster. That of another copy is reported with the conflict.
 //   - OUTDATED-5: resuming starts a new incarnation, so it overwrites no newer backup.
 //   - OUTDATED-6: a recovered cluster is a guest until it takes ownership of the store. A guest writes no head or audit file,
 //     and backs up under [backup.GuestID], so a drill never pauses the original.
 //     If the store has no marker of the cluster, resuming ends that wait.
+//   - OUTDATED-7: a pause that only a copy of the primary store has caused is recorded as such. With the original store, the
+//     cluster serves pulls again, and resumes without a loss.
 //
 // # Non-guarantees
 //

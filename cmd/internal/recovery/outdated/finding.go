@@ -28,6 +28,8 @@ type finding struct {
 	owned, wasClean bool
 	// witnessed is the value for head.Witnessed.
 	witnessed string
+	// writtenTo is the location's name if a head of this history has it, and otherwise that in any such head.
+	writtenTo string
 	// missingRevocation is the result of ownHistory.missingRevocation.
 	missingRevocation int64
 	// later lists the later incarnations of this cluster.
@@ -143,10 +145,14 @@ func (f *finding) addHeads(own ownHistory) (witnessed []string) {
 		f.owned = f.owned || h.Owned
 		b, diverged := own.compareHead(h, f.wasClean)
 		b.Activity, b.Until = activity, h.validUntil()
+		b.Revokes = own.lacksRevocation(h) && own.YieldsTo(h.History, h.Revoked)
 		if diverged {
 			f.Branches = append(f.Branches, b)
 		} else if own.isWitnessValid(h) {
 			witnessed = append(witnessed, h.Witnessed)
+		}
+		if !diverged && f.writtenTo != f.Name {
+			f.writtenTo = h.Store
 		}
 		isGone := !b.HasChanges() && activity == succession.Silent && f.ForeignBackups == 0 && !own.lacks(f.position)
 		if !diverged || isGone {

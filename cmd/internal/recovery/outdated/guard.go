@@ -59,8 +59,8 @@ type state struct {
 	// cause is empty unless the replicated state has the pause, which began at since.
 	cause succession.Cause
 	since time.Time
-	// lacksRevocation is true if the pause has the revocationSuffix.
-	lacksRevocation bool
+	// lacksRevocation and inCopiedStore are true if the pause has the revocationSuffix and the copySuffix.
+	lacksRevocation, inCopiedStore bool
 	// expired is true once the pause has lasted for MaxAge. paused is meta.View.Paused, which includes the pause after a restore.
 	expired, paused bool
 	// begun is when the first comparison began. attempted is true once it has ended, and compared once any location has responded.
@@ -143,13 +143,14 @@ func (g *Guard) refresh(ctx context.Context) *state {
 			s.setSystem(system)
 			s.paused, _ = v.Paused() // System has returned any read error.
 			text, s.lacksRevocation = strings.CutSuffix(text, revocationSuffix)
+			text, s.inCopiedStore = strings.CutSuffix(text, copySuffix)
 			s.cause = succession.Cause(text)
 			if text != "" {
 				s.since = time.Unix(0, since)
 			}
 			return nil
 		})
-		s.expired = !s.since.IsZero() && time.Since(s.since) >= g.cfg.MaxAge
+		s.expired = !s.since.IsZero() && time.Since(s.since) >= g.cfg.MaxAge && !s.isCorrected()
 	})
 }
 

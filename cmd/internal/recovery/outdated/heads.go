@@ -39,6 +39,8 @@ type head struct {
 	Revoked int64 `json:"revoked,omitempty"`
 	// Owned is true if the store's marker has ever named this incarnation.
 	Owned bool `json:"owned,omitempty"`
+	// Store is the name of the location to which the head was written. A copy of the location keeps it.
+	Store string `json:"store,omitempty"`
 	// Witnessed is the successor that took the store while the cluster was reading it.
 	Witnessed string    `json:"witnessed,omitempty"`
 	Written   time.Time `json:"written"`

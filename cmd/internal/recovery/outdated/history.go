@@ -36,27 +36,14 @@ type ownHistory struct {
 }
 
 func (g *Guard) readHistory(ctx context.Context, read meta.Read) (own ownHistory, err error) {
-	own.log = g.cfg.Node
 	err = g.cfg.Node.View(ctx, read, func(v *meta.View) error {
 		if v.Stale() && !read.Local {
 			return meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_CLUSTER, "this node's state may be stale")
 		}
-		own.paused, _ = v.Paused() // The next call returns the error.
-		clock, timelines, err := v.Timelines()
-		if err != nil {
-			return err
-		}
-		own.Last = succession.Moment{Index: cmp.Or(clock.GetIndex(), v.Index()), Time: clock.GetWallTime()}
-		own.Changed = succession.Moment{Index: clock.GetChangedIndex(), Time: clock.GetChangedWallTime()}
-		own.revoked = clock.GetRevokedWallTime()
-		for _, t := range timelines {
-			start := succession.Moment{Index: t.GetAfter(), Time: t.GetWallTime()}
-			timeline := succession.Timeline{Moment: start, Previous: t.GetAfterWallTime(), Changed: t.GetChangedIndex()}
-			own.Timelines = append(own.Timelines, timeline)
-		}
-		own.system, err = v.System()
+		own, err = historyOf(v)
 		return err
 	})
+	own.log = g.cfg.Node
 	switch {
 	case err != nil:
 		return own, fmt.Errorf("%w: %w", errNoQuorum, err)
@@ -68,6 +55,25 @@ func (g *Guard) readHistory(ctx context.Context, read meta.Read) (own ownHistory
 		}
 	}
 	return own, nil
+}
+
+// historyOf returns the history that a state records, without a log.
+func historyOf(v *meta.View) (own ownHistory, err error) {
+	own.paused, _ = v.Paused() // The next call returns the error.
+	clock, timelines, err := v.Timelines()
+	if err != nil {
+		return own, err
+	}
+	own.Last = succession.Moment{Index: cmp.Or(clock.GetIndex(), v.Index()), Time: clock.GetWallTime()}
+	own.Changed = succession.Moment{Index: clock.GetChangedIndex(), Time: clock.GetChangedWallTime()}
+	own.revoked = clock.GetRevokedWallTime()
+	for _, t := range timelines {
+		start := succession.Moment{Index: t.GetAfter(), Time: t.GetWallTime()}
+		timeline := succession.Timeline{Moment: start, Previous: t.GetAfterWallTime(), Changed: t.GetChangedIndex()}
+		own.Timelines = append(own.Timelines, timeline)
+	}
+	own.system, err = v.System()
+	return own, err
 }
 
 // changeSearch finds the last client change in the log, for the entries whose command version does not record it in the state.

@@ -16,7 +16,7 @@ import (
 const maxLifeElements = 7
 
 // PlanResume returns the command that makes this cluster's history the valid one, and describes what that loses. The command is nil
-// if there is no other history. PlanResume fails if the cluster would be paused again.
+// if there is no other history, and loss is empty if it only ends a pause. PlanResume fails if the cluster would be paused again.
 func (g *Guard) PlanResume(ctx context.Context) (_ *metav1.ResumeWebhooks, loss string, err error) {
 	if _, err := g.readHistory(ctx, meta.Read{}); err != nil {
 		return nil, "", err
@@ -33,6 +33,8 @@ func (g *Guard) PlanResume(ctx context.Context) (_ *metav1.ResumeWebhooks, loss 
 			"Only if that cluster is permanently gone, or was a drill, %s, and try again", conflict, conflict.TakeBack()))
 	case s.version < versionOfResume:
 		return nil, "", cannotResume("the upgrade is not finalized: upgrade all nodes, run `pontoon cluster finalize`, and try again")
+	case s.isCorrected():
+		return s.nextIncarnation(), "", nil
 	}
 	return s.nextIncarnation(), s.findings.describeLoss(), nil
 }

@@ -2,6 +2,8 @@ package outdated
 
 import (
 	"context"
+	"maps"
+	"slices"
 	"time"
 
 	"github.com/pontoon-registry/pontoon/blobs"
@@ -16,15 +18,41 @@ const revocationSuffix = " (this state lacks a revocation)"
 // serves or continues a state that may be old uses it: a running cluster, a restore, a recovery and a failover.
 func (o ownHistory) missingRevocation(heads map[string]head) (last int64) {
 	for _, h := range heads {
-		var lacks bool
-		switch {
-		case h.cluster != o.system.GetClusterId():
-			lacks = true // A restore resets head.Revoked, so the successor has made this revocation.
-		case h.Incarnation >= o.system.GetIncarnation() && h.Revoked != o.revoked:
-			// A later revocation in this history must not hide that of a different history.
-			lacks = h.Revoked > o.revoked || o.DivergedBefore(h.History, h.Revoked)
+		if o.lacksRevocation(h) {
+			last = max(last, h.Revoked)
 		}
-		if lacks {
+	}
+	return last
+}
+
+func (o ownHistory) lacksRevocation(h head) bool {
+	switch {
+	case h.cluster != o.system.GetClusterId():
+		return h.Revoked != 0 // A restore resets head.Revoked, so the successor has made this revocation.
+	case h.Incarnation < o.system.GetIncarnation() || h.Revoked == o.revoked:
+		return false
+	}
+	// A later revocation in this history must not hide that of a different history.
+	return h.Revoked > o.revoked || o.DivergedBefore(h.History, h.Revoked)
+}
+
+// AwaitedRevocation is like MissingRevocation, for the state of a standby. It ignores the revocations of clones.
+func (p Progress) AwaitedRevocation(v *meta.View) (int64, error) {
+	own, err := historyOf(v)
+	if err != nil {
+		return 0, err
+	}
+	return own.awaitedRevocation(p.heads), nil
+}
+
+func (o ownHistory) awaitedRevocation(heads map[string]head) (last int64) {
+	ahead := slices.DeleteFunc(slices.Collect(maps.Values(heads)), func(h head) bool {
+		return h.cluster == o.system.GetClusterId() && !o.YieldsTo(h.History, h.Revoked)
+	})
+	for _, h := range ahead {
+		// If the state precedes the start of a clone, only the original's head shows that.
+		disputes := func(other head) bool { return other.SharesTimeline(h.History) && !other.YieldsTo(h.History, h.Revoked) }
+		if o.lacksRevocation(h) && !slices.ContainsFunc(ahead, disputes) {
 			last = max(last, h.Revoked)
 		}
 	}

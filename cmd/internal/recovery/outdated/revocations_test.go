@@ -18,25 +18,63 @@ func forkedHistory(began int64) succession.History {
 	}}
 }
 
-func TestTwoHistoriesReportAMissingRevocation(t *testing.T) {
+func TestTwoHistoriesAndAMissingRevocation(t *testing.T) {
 	for name, c := range map[string]struct {
-		theirs, ours int64
-		reported     bool
+		began, theirs, ours int64
+		reported, pauses    bool
 	}{
-		"only in the other history":  {theirs: 650, ours: 400, reported: true},
-		"and a later one in this":    {theirs: 650, ours: 850, reported: true},
-		"before they diverged":       {theirs: 400, ours: 400},
-		"and one only in this later": {theirs: 400, ours: 850},
+		"only in the original":          {began: 600, theirs: 650, ours: 400, pauses: true},
+		"and a later one in this":       {began: 600, theirs: 650, ours: 850, pauses: true},
+		"only in a later clone":         {began: 1000, theirs: 1050, ours: 400, reported: true},
+		"in a clone that started first": {began: 790, theirs: 850, ours: 400, reported: true},
+		"before they diverged":          {began: 600, theirs: 400, ours: 400},
+		"and one only in this later":    {began: 600, theirs: 400, ours: 850},
 	} {
 		system := &metav1.System{ClusterId: "own", Incarnation: 1}
 		own := ownHistory{History: forkedHistory(800), system: system, log: textLog("........c"), revoked: c.ours}
-		other := head{History: forkedHistory(600), Incarnation: 1, Revoked: c.theirs, cluster: "own"}
+		other := head{History: forkedHistory(c.began), Incarnation: 1, Revoked: c.theirs, cluster: "own"}
 		f := evaluate(Location{}, records{marker: owner.OwnershipOf(system), heads: map[string]head{"h": other}}, own, finding{}, false)
 		g := New(t.Context(), Config{Node: soloNode{signtest.NewRegistry(t).Solo}})
-		g.update(func(s *state) { s.findings = newFindings(s.cluster, []finding{f}) })
+		s := g.update(func(s *state) { s.findings = newFindings(s.cluster, []finding{f}) })
+		if s.isOutdated() != c.pauses {
+			t.Errorf("%s: got the pause %q", name, s.findings.Pause)
+		}
+		if s.isOutdated() {
+			if advice := s.pauseAdvice(); s.findings.missingRevocation() == 0 || !strings.Contains(advice, "Keeping the other loses") {
+				t.Errorf("%s: got the revocation %d and the advice %q", name, s.findings.missingRevocation(), advice)
+			}
+			continue
+		}
 		problem := g.problem(t.Context()).Error()
 		if !strings.Contains(problem, "two histories") || strings.Contains(problem, "revoked credentials work") != c.reported {
 			t.Errorf("%s: got %q", name, problem)
+		}
+	}
+}
+
+func TestAStandbyAwaitsNoRevocationOfAClone(t *testing.T) {
+	running := func(index uint64) succession.History {
+		last := succession.Moment{Index: index, Time: int64(index) * 100}
+		return succession.History{Last: last, Changed: last, Timelines: forkedHistory(0).Timelines[:1]}
+	}
+	at := func(h succession.History, revoked int64) head {
+		return head{History: h, Incarnation: 1, Revoked: revoked, cluster: "own"}
+	}
+	for name, c := range map[string]struct {
+		index uint64
+		heads map[string]head
+		want  int64
+	}{
+		"the leader":             {5, map[string]head{"a": at(running(7), 700)}, 700},
+		"the next leader":        {5, map[string]head{"a": at(running(5), 0), "b": at(forkedHistory(600), 700)}, 700},
+		"a successor":            {5, map[string]head{"a": {Revoked: 700, cluster: "next"}}, 700},
+		"a clone":                {7, map[string]head{"b": at(forkedHistory(600), 700)}, 0},
+		"a clone of an idle one": {5, map[string]head{"a": at(running(7), 0), "b": at(forkedHistory(600), 700)}, 0},
+		"the leader of a clone":  {5, map[string]head{"a": at(running(7), 650), "b": at(forkedHistory(600), 700)}, 650},
+	} {
+		own := ownHistory{History: running(c.index), system: &metav1.System{ClusterId: "own", Incarnation: 1}}
+		if got := own.awaitedRevocation(c.heads); got != c.want {
+			t.Errorf("%s: got %d, expected %d", name, got, c.want)
 		}
 	}
 }

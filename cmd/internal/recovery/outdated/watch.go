@@ -130,11 +130,16 @@ func (p *publisher) publishInTime(ctx context.Context, l Location, isFirst bool)
 func (g *Guard) problem(ctx context.Context) error {
 	s := g.refresh(ctx)
 	switch {
+	case s.isCorrected():
+		err := errors.New("the cluster is paused, because it was started with a copy of its store. " +
+			"It rejects pushes, and deletes, sends and backs up nothing")
+		return health.Advise(health.Identify(err, jobs.Outdated, jobs.Cluster),
+			"its own store is configured again, and has no newer state: run `pontoon cluster resume`")
 	case s.cause != "":
 		err := fmt.Errorf("the cluster is outdated and paused, because %s. It rejects pushes, and deletes, sends and backs up nothing. "+
 			"From %s it serves no clients (after standby.maxage, or at once if it lacks a revocation)",
 			s.cause, s.since.Add(g.cfg.MaxAge).UTC().Format(time.RFC3339))
-		return health.Advise(health.Identify(err, jobs.Outdated, jobs.Cluster), s.cause.Advice(s.cluster.ID))
+		return health.Advise(health.Identify(err, jobs.Outdated, jobs.Cluster), s.pauseAdvice())
 	case s.findings.Problem != "":
 		id, problem := jobs.Recovered, s.findings.Problem
 		if s.findings.Conflict != nil {
@@ -143,6 +148,17 @@ func (g *Guard) problem(ctx context.Context) error {
 		return health.Advise(health.Identify(errors.New(problem), id, jobs.Cluster), s.findings.Advice)
 	}
 	return nil
+}
+
+func (s *state) pauseAdvice() string {
+	advice := s.cause.Advice(s.cluster.ID)
+	if s.findings.Pause != "" && s.findings.Advice != "" {
+		advice = s.findings.Advice
+	}
+	if s.inCopiedStore {
+		return "the store that shows this is a copy, or was renamed. If it is the wrong one, correct storage and restart. If not: " + advice
+	}
+	return advice
 }
 
 // Recheck compares all locations after a command has changed their owner, and records the ownership in their heads. It ignores

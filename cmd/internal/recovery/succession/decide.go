@@ -94,7 +94,7 @@ type Decision struct {
 	// Guest is true while a recovered cluster may be a drill next to its original.
 	Guest  bool
 	Stores map[string]Permission
-	// Problem and Advice are for `pontoon status`. For a pause, see Cause.Advice.
+	// Problem and Advice are for `pontoon status`. A pause has only advice, and only if Cause.Advice would lose changes.
 	Problem, Advice string
 }
 
@@ -177,6 +177,10 @@ func decide(table []rule, c Cluster, stores []Store) Decision {
 	switch {
 	case d.Pause != "":
 		clear(d.Stores)
+		if _, ours := d.Conflict.LastChanges(); ours.Index != 0 && !d.Conflict.isTaken() {
+			_, advice := d.Conflict.describeSplit(Permission{})
+			d.Advice = "the cluster has two histories, and the other has used " + d.Conflict.String() + ": " + advice
+		}
 	case d.Conflict == nil:
 		d.Problem, d.Advice = c.describeRecovery(owner)
 	case d.Conflict.isTaken():

@@ -1,9 +1,6 @@
 package succession
 
-import (
-	"cmp"
-	"slices"
-)
+import "slices"
 
 // Moment is a log index with a wall time in Unix nanoseconds. The time is 0 if it is unknown.
 type Moment struct {
@@ -35,6 +32,8 @@ type Branch struct {
 	Theirs, Ours Moment
 	// Earlier is true if the other copy continued the common log first.
 	Earlier bool
+	// Revokes is true if the other copy has a revocation that this cluster lacks, and History.YieldsTo that change.
+	Revokes bool
 	// Activity is the age of the copy's last record.
 	Activity Activity
 	// Assumed is true if Theirs is only the end of a log, which may have no client changes.
@@ -58,8 +57,10 @@ func (b Branch) HasChanges() bool { return b.Theirs.Index != 0 }
 
 func (b Branch) lacksChanges() bool { return b.Ours.Index != 0 }
 
-// isAhead reports whether this cluster is only an older state of the other copy.
-func (b Branch) isAhead() bool { return b.HasChanges() && !b.lacksChanges() && b.Earlier }
+// isAhead reports whether this cluster is only an older state of the other copy, or lacks a revocation of its original.
+func (b Branch) isAhead() bool {
+	return b.HasChanges() && b.Earlier && (!b.lacksChanges() || b.Revokes)
+}
 
 // hasPriority reports whether the other copy, and not this one, writes the backups while both run.
 func (b Branch) hasPriority() bool {
@@ -71,10 +72,8 @@ func (b Branch) hasPriority() bool {
 
 // Compare returns the branch that theirs describes. diverged is false if theirs is an earlier state of ours. Both must have timelines.
 func Compare(ours, theirs History) (b Branch, diverged bool) {
-	for j, timeline := range slices.Backward(theirs.Timelines) {
-		if i := slices.Index(ours.Timelines, timeline); i >= 0 {
-			return compareEnds(ours, theirs, ours.endOf(i), theirs.endOf(j))
-		}
+	if ourEnd, theirEnd, shared := ours.commonEnds(theirs); shared {
+		return compareEnds(ours, theirs, ourEnd, theirEnd)
 	}
 	// The common timelines are forgotten, so any change may be missing in the other copy.
 	oldest := ours.Timelines[0]
@@ -87,15 +86,37 @@ func (h History) SharesTimeline(other History) bool {
 	return slices.ContainsFunc(h.Timelines, func(timeline Timeline) bool { return slices.Contains(other.Timelines, timeline) })
 }
 
-// DivergedBefore reports whether the other history is known to have left this one before a wall time.
-func (h History) DivergedBefore(other History, wall int64) bool {
+// commonEnds returns the ends that the last common timeline has in two histories.
+func (h History) commonEnds(other History) (ourEnd, theirEnd Timeline, shared bool) {
 	for j, timeline := range slices.Backward(other.Timelines) {
 		if i := slices.Index(h.Timelines, timeline); i >= 0 {
-			fork := slices.MinFunc([]Timeline{h.endOf(i), other.endOf(j)}, func(a, b Timeline) int { return cmp.Compare(a.Index, b.Index) })
-			return other.Changed.Index > fork.Index && fork.Previous < wall
+			return h.endOf(i), other.endOf(j), true
 		}
 	}
-	return false
+	return ourEnd, theirEnd, false
+}
+
+// DivergedBefore reports whether the other history is known to have left this one before a wall time.
+func (h History) DivergedBefore(other History, wall int64) bool {
+	fork, theirEnd, shared := h.commonEnds(other)
+	if theirEnd.Index < fork.Index {
+		fork = theirEnd
+	}
+	return shared && other.Changed.Index > fork.Index && fork.Previous < wall
+}
+
+// YieldsTo reports whether a change that the other history made at a wall time is the original's. That is true if this history is
+// an earlier state of the other, was copied from its running term, or began after the change. Having started first is not enough,
+// because a clone can start while its original is stopped.
+func (h History) YieldsTo(other History, wall int64) bool {
+	ourEnd, theirEnd, shared := h.commonEnds(other)
+	switch {
+	case !shared, ourEnd.outlasts(theirEnd):
+		return false
+	case ourEnd.Time == 0:
+		return ourEnd.Index <= theirEnd.Index
+	}
+	return theirEnd.outlasts(ourEnd) || wall < ourEnd.Time
 }
 
 // compareEnds compares two histories by the ends of their last common timeline.

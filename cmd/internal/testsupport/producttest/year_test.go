@@ -159,8 +159,8 @@ var emptyRanges = []string{
 	"absent", "access source", "activity backfill", "adopted store", "anomaly alert", "audit retention", "defect", "delegated entry",
 	"departed", "described", "disabled", "doomed", "ended freeze", "faulty", "freeze", "imported credential",
 	"imported credential name", "imported login", "inherited tag", "join token", "lock", "mirror upload", "namespace", "package list",
-	"part page", "password link", "pin", "proxy sighting", "range 0x27", "range 0x39", "range 0x3c", "range 0x5c", "region copy",
-	"region stores", "replica copy", "run", "scan request", "scrub finding", "seen", "served", "set aside", "setback",
+	"part page", "password link", "pin", "project proxy", "proxy sighting", "range 0x27", "range 0x39", "range 0x3c", "range 0x5c",
+	"region copy", "region stores", "replica copy", "run", "scan request", "scrub finding", "seen", "served", "set aside", "setback",
 	"setting source", "store roles", "superseded piece", "ticket", "ticket attempts", "unverified", "upstream tag", "wanted",
 }
 

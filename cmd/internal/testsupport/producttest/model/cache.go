@@ -63,7 +63,10 @@ func cachesFeature() Feature {
 		Reserved: func(s *Site, project string) bool {
 			return s.Caches[project] != nil && s.Caches[project].Remote == Remote
 		},
-		DeleteProject: func(s *Site, project string) { delete(s.Caches, project) },
+		DeleteProject: func(s *Site, project string) {
+			delete(s.Caches, project)
+			delete(s.OwnSource, project)
+		},
 	}
 }
 
@@ -149,20 +152,16 @@ func setCache(s *Site, p *Prediction, op Op) {
 		return
 	}
 	s.checkRemote(p, op.User, op.Name)
-	for _, kind := range []string{"/set-signature-rule", "/set-vulnerability-rule"} {
-		rule, exists := s.Policies[kind]
-		bypassed := exists && !rule.RefusePulls && !rule.AllowPushes && (rule.Repos == "**" || projectOf(rule.Repos) == op.Project)
-		if bypassed && (old == nil || old.Remote != op.Name) && !s.can(op.User, "administer", "**") {
-			p.Refuse(OperatorSettings, Refused)
-		}
-	}
 	if len(s.pushedRepos(op.Project)) > 0 {
 		p.Refuse(CacheUnmixed, Refused)
 	}
 	if len(s.aliasesIn(op.Project)) > 0 {
 		p.Refuse(AliasReserved, Refused)
 	}
-	p.Commit = func(Result) { s.Caches[op.Project] = &Cache{op.Name, op.Repo, op.Mode == "keep-removed-tags"} }
+	p.Commit = func(Result) {
+		s.Caches[op.Project] = &Cache{op.Name, op.Repo, op.Mode == "keep-removed-tags"}
+		s.OwnSource[op.Project] = op.Name != Remote
+	}
 }
 
 func interceptForCache(s *Site, p *Prediction, op Op) bool {

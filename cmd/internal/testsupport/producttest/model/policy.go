@@ -82,6 +82,9 @@ func (s *Site) policyRules(repo string, tags ...string) (rules []PolicyRule) {
 	for _, key := range keys(s.Policies) {
 		rule := s.Policies[key]
 		matches := rule.Tags == "" || slices.ContainsFunc(tags, func(tag string) bool { return match(rule.Tags, tag) })
+		if projectOf(key) == "" && !rule.AllowPushes && s.OwnSource[projectOf(repo)] && s.isCache(repo) {
+			rule.RefusePulls = true
+		}
 		if matches && match(rule.Repos, repo) {
 			rules = append(rules, rule)
 		}

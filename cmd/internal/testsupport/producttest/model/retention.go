@@ -181,6 +181,7 @@ func runRetention(s *Site, p *Prediction, op Op) {
 		for _, reference := range r.Values {
 			repo, tag, _ := strings.Cut(reference, ":")
 			image := s.Repos[repo].Tags[tag].Image
+			s.pushLayers(repo, layersOf(keys(s.Repos[repo].Manifests))) // a running push may rely on those that lose their manifest
 			s.deleteTag(repo, tag)
 			s.deleteUnused(repo, image, false)
 			s.runs[repo] = s.world.Now

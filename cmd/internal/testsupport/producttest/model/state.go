@@ -18,6 +18,7 @@ type Content struct {
 	Quotas    map[string]Quota         // by project, or *
 	Retention map[string]RetentionRule
 	Caches    map[string]*Cache  // by project
+	OwnSource map[string]bool    // by project: its last cache used the project's remote
 	Mirrors   map[string]*Mirror // by project
 	Scanned   map[string]bool    // the images that must have a report
 	// ScanMayFail has the images whose layers a cache may have failed to fetch for a scan.
@@ -35,7 +36,8 @@ func newContent() Content {
 		Repos: map[string]*Repo{}, Deleted: map[string][]*Repo{}, Freezes: map[string]Freeze{},
 		FrozenAt: map[string]time.Duration{}, Quotas: map[string]Quota{}, Retention: map[string]RetentionRule{},
 		Caches: map[string]*Cache{}, Mirrors: map[string]*Mirror{}, Scanned: map[string]bool{}, ScanMayFail: map[string]bool{},
-		Aliases: map[string]string{}, Inherited: map[string]string{}, Brought: map[string]Protection{}, LastNames: map[string]string{},
+		OwnSource: map[string]bool{},
+		Aliases:   map[string]string{}, Inherited: map[string]string{}, Brought: map[string]Protection{}, LastNames: map[string]string{},
 	}
 }
 

@@ -1,0 +1,59 @@
+package scan
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"go.etcd.io/bbolt"
+)
+
+func TestAReleaseWithoutAdvisoriesIsUnassessed(t *testing.T) {
+	y := fakeTrivy(t, "0.70.0", `echo '{"SchemaVersion": 2, "ArtifactName": "`+sampleTarget().reference()+`",
+		"Metadata": {"OS": {"Family": "'"$FAMILY"'", "Name": "'"$NAME"'"}}, "Results": [{"Class": "os-pkgs", "Packages": [{"Name": "a"}]}]}'`)
+	path := filepath.Join(y.home, ".cache/trivy/db/trivy.db")
+	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
+		t.Fatal(err)
+	}
+	db, err := bbolt.Open(path, 0o600, &bbolt.Options{NoSync: true})
+	if err != nil {
+		t.Fatal(err)
+	}
+	err = db.Update(func(tx *bbolt.Tx) (err error) {
+		for _, name := range []string{"debian 12", "ubuntu 16.04", "alpine 3.22", "alpine edge", "amazon linux 2", "SUSE Linux Enterprise 15"} {
+			_, createErr := tx.CreateBucket([]byte(name))
+			err = errors.Join(err, createErr)
+		}
+		return err
+	})
+	if err := errors.Join(err, db.Close()); err != nil {
+		t.Fatal(err)
+	}
+	scan := func(system string) (result, error) {
+		y.env["FAMILY"], y.env["NAME"], _ = strings.Cut(system, " ")
+		return y.scan(t.Context(), scannerInfo{}, sampleTarget())
+	}
+	for system, lacks := range map[string]bool{
+		"debian 12.5": false, "ubuntu 16.04-ESM": false, "alpine 3.22.1": false, "alpine 3.24.0_alpha20260127": false,
+		"amazon 2 (Karoo)": false, "sles 15": false, "redhat 9.4": false, "wolfi 20230201": false,
+		"debian 14.0": true, "ubuntu 26.10": true, "alpine 3.2.3": true, "sles 15.8": true, "bottlerocket 1.34.0": true,
+	} {
+		got, err := scan(system)
+		if err != nil || (got.unassessed != "") != lacks || strings.HasSuffix(got.unassessed, "no advisories for "+system) != lacks {
+			t.Errorf("%s: got %q, %v", system, got.unassessed, err)
+		}
+	}
+
+	if err := os.WriteFile(path, []byte("damaged"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := scan("debian 12.5"); err == nil {
+		t.Error("a damaged database confirmed a scan")
+	}
+	y.env["TRIVY_SERVER"] = "http://trivy.test"
+	if got, err := scan("debian 14.0"); err != nil || got.unassessed != "" {
+		t.Errorf("the local database was read for a server: got %q, %v", got.unassessed, err)
+	}
+}

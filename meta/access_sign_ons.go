@@ -1,0 +1,63 @@
+package meta
+
+import (
+	"fmt"
+
+	"github.com/pontoon-registry/pontoon/meta/policy"
+	"github.com/pontoon-registry/pontoon/meta/units"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+// An OIDC provider does not report that a user has left. Since version 12, the mirrors and webhooks of its users therefore stop
+// signOnStopDays after the last login has ended, and continue at the next login. A warning starts after signOnWarnDays.
+const signOnWarnDays, signOnStopDays = 30, 60
+
+// SignOnAdvice says how to resolve the results of View.ExpiringAutomations.
+const SignOnAdvice = "have the user log in, let a robot apply these objects, or run `pontoon user disable NAME` if the user has left"
+
+// LastSignOn returns the wall time of an OIDC user's last login, and the time at which all logins end. A login to the console
+// counts as ended at once. It leaves a store error to View.Err.
+func (a Access) LastSignOn(subject string) (last, end int64) {
+	account := a.Account(subject)
+	last = max(account.GetChanged().GetWallTime(), account.GetLastUsed())
+	_ = a.EachSecret(subject, func(s SecretItem) bool { // the error is kept in rows.err
+		if s.GetTraded() {
+			last, end = max(last, s.GetCreated().GetWallTime()), max(end, s.GetExpires())
+		}
+		return true
+	})
+	return last, max(last, end)
+}
+
+// signOnEnded reports whether a creator is an OIDC user whose last login ended more than some days before the wall time now.
+func (a Access) signOnEnded(creator *metav1.WebhookMaker, days, now int64) bool {
+	if creator.GetSource() == "" || creator.GetSource() == policy.SourceLDAP {
+		return false
+	}
+	_, end := a.LastSignOn(creator.GetSubject())
+	return now-end > days*units.Day
+}
+
+func (a Access) checkSignOn(creator *metav1.WebhookMaker) error {
+	if a.system.GetVersion() < version12 || !a.signOnEnded(creator, signOnStopDays, a.wall) {
+		return nil
+	}
+	return unauthenticated("%s has not logged in through %s for more than %d days, and must log in again",
+		creator.GetSubject(), creator.GetSource(), signOnStopDays)
+}
+
+// ExpiringAutomations describes the mirrors and webhooks that will stop unless their creators log in. It omits stopped ones, and
+// leaves a store error to View.Err.
+func (v *View) ExpiringAutomations(now int64) (labels []string) {
+	access := v.Access()
+	all, _ := v.Automations("") // the error is kept in rows.err
+	for _, x := range all {
+		if x.Paused() || !access.signOnEnded(x.Creator, signOnWarnDays, now) || access.CheckCreator(x) != nil {
+			continue
+		}
+		_, end := access.LastSignOn(x.Creator.GetSubject())
+		days := max(0, signOnStopDays+(end-now)/units.Day-1)
+		labels = append(labels, fmt.Sprintf("%s of %s (days left: %d)", ObjectLabel(x.Kind, x.Name), x.Creator.GetSubject(), days))
+	}
+	return labels
+}

@@ -1,0 +1,134 @@
+package meta
+
+import (
+	"slices"
+	"strings"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/pontoon-registry/pontoon/meta/policy"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+// A proxy moves tags without admission checks (META-18). If a project controls its source, the project's admins could serve any image
+// under a registry-wide rule that checks only tag moves. From version 12 on, such a rule therefore denies the pulls of a project's proxy.
+// The row in rangeProjectProxy outlives the proxy, because the fetched images do.
+
+func projectProxyKey(p *metav1.Proxy) []byte {
+	return nameKey(nil, rangeProjectProxy, proxyPrefix(p.GetRepositories()))
+}
+
+func usesProjectRemote(p *metav1.Proxy) bool { return RemoteOwners(p.GetRemote()) != policy.Everything }
+
+// recordControl records whether the project controls the source of a proxy that replaces old, which may be nil.
+func (t proxies) recordControl(old, p *metav1.Proxy) {
+	if t.tx.system.GetVersion() < version12 {
+		return
+	}
+	newSource := old == nil || old.GetRemote() != p.GetRemote() || old.GetUpstream() != p.GetUpstream()
+	widened := slices.ContainsFunc(p.GetAllow(), func(pattern string) bool { return !policy.Covers(old.GetAllow(), pattern) })
+	byProject := !t.tx.rights.Allows(policy.Administer, policy.Everything)
+	switch {
+	case usesProjectRemote(p), byProject && (newSource || widened):
+		t.tx.putEmpty(projectProxyKey(p))
+	case newSource && !t.tx.hasPrefix(append(prefixKey(nil, rangeRepository), proxyPrefix(p.GetRepositories())...)):
+		t.tx.delIfExists(projectProxyKey(p))
+	}
+}
+
+// inProjectProxy reports whether a repository is cached from a source that its project controls, or did control.
+func (r *rows) inProjectProxy(repository string) bool {
+	if !r.hasPrefix(keysUnder(rangeProjectProxy, ProjectOf(repository))) {
+		return false
+	}
+	row, p := r.repository(repository), r.proxyOf(repository)
+	cached := isCached(row) || (row == nil && p != nil)
+	for end := strings.LastIndexByte(repository, '/'); cached && end >= 0; end = strings.LastIndexByte(repository[:end], '/') {
+		prefix := repository[:end+1]
+		if r.has(nameKey(nil, rangeProjectProxy, prefix)) {
+			return true
+		}
+		if prefix == proxyPrefix(p.GetRepositories()) {
+			break
+		}
+	}
+	return false
+}
+
+// OfProject reports whether a project controls the source of a cache. Registry-wide rules that deny pushes deny its pulls too.
+func (p Proxies) OfProject(cache *metav1.Proxy) (bool, error) {
+	found := p.v.system.GetVersion() >= version12 && p.v.has(projectProxyKey(cache))
+	return found, p.v.err
+}
+
+// checksOnlyMoves reports whether a rule denies tag moves, but not pulls.
+func checksOnlyMoves(rule admissionRule) bool {
+	gate, _ := rule.(*metav1.Gate)
+	return !rule.GetRefusePulls() && !gate.GetAllowPushes()
+}
+
+// registryPolicyOf returns the registry-wide policy as it applies to a repository.
+func (r *rows) registryPolicyOf(p *metav1.VerdictPolicy, system *metav1.System, repository string) *metav1.VerdictPolicy {
+	if system.GetVersion() < version12 || !slices.ContainsFunc(admissionRules(p, system, repository), checksOnlyMoves) ||
+		!r.inProjectProxy(repository) {
+		return p
+	}
+	out := &metav1.VerdictPolicy{Signers: p.GetSigners()}
+	for _, rule := range admissionRules(p, system, repository) {
+		denies := rule.GetRefusePulls() || checksOnlyMoves(rule)
+		switch rule := rule.(type) {
+		case *metav1.Requirement:
+			requirement := proto.CloneOf(rule)
+			requirement.RefusePulls = denies
+			out.Requirements = append(out.Requirements, requirement)
+		case *metav1.Gate:
+			gate := proto.CloneOf(rule)
+			gate.RefusePulls = denies
+			out.Gates = append(out.Gates, gate)
+		}
+	}
+	return out
+}
+
+// earlierProjectProxies returns the proxies from before version 12 that use a project's remote, or that a project admin saved last.
+func earlierProjectProxies(a Access) []*metav1.Proxy {
+	return slices.DeleteFunc(a.r.proxiesUnder(""), func(p *metav1.Proxy) bool {
+		subject := p.GetSet().GetActor()
+		if !strings.Contains(subject, ":") {
+			subject = policy.KindUser + subject
+		}
+		account := a.Account(subject)
+		rights := a.rules.For(policy.Identity{Subject: subject, Source: account.GetSource(), Groups: account.GetGroups()}, nil)
+		byProject := rights.Allows(policy.Administer, p.GetRepositories()) && !rights.Allows(policy.Administer, policy.Everything)
+		return !byProject && !usesProjectRemote(p)
+	})
+}
+
+// cachesToEnforce returns the patterns of the proxies in which version 12 makes a rule deny pulls.
+func (v *View) cachesToEnforce(int64) (patterns []string) {
+	var checked []string
+	for _, rule := range v.verdicts.GetRequirements() {
+		if checksOnlyMoves(rule) {
+			checked = append(checked, rule.GetRepositories()...)
+		}
+	}
+	for _, rule := range v.verdicts.GetGates() {
+		if checksOnlyMoves(rule) {
+			checked = append(checked, rule.GetRepositories()...)
+		}
+	}
+	for _, p := range earlierProjectProxies(v.Access()) {
+		if mayOverlap(checked, p.GetRepositories()) {
+			patterns = append(patterns, p.GetRepositories())
+		}
+	}
+	return patterns
+}
+
+// dropProjectProxyRows deletes the rows in rangeProjectProxy of a project that is being deleted.
+func (t *change) dropProjectProxyRows(project string) {
+	t.scan(keysUnder(rangeProjectProxy, project), nil, func(k, _ []byte) bool {
+		t.buf.del(k)
+		return true
+	})
+}
