@@ -7407,11 +7407,18 @@ components:
         access:
           type: string
           description: See PackageCoverage.
+        covered:
+          type: string
+          format: int64
+          description: The tags under a policy that this page covers, and those among them that are not listed, but whose scan or verification is missing or outdated. Add them up over all pages.
         nextPageToken:
           type: string
         tags:
           type: array
           items: {$ref: '#/components/schemas/pontoon.admin.v1.TagVerdict'}
+        unchecked:
+          type: string
+          format: int64
         unfinished:
           type: boolean
     pontoon.admin.v1.ListWaitingImagesRequest:
@@ -8413,6 +8420,10 @@ components:
           type: string
           format: int64
           description: The images without a package list. A search finds few or none of their packages.
+        withoutPrograms:
+          type: string
+          format: int64
+          description: The images whose best list is Trivy's, which omits most programs that no package manager installed. They do not count as partial.
     pontoon.admin.v1.PackageDocument:
       type: object
       description: PackageDocument is an SBOM or a scanner's package list.
@@ -9951,7 +9962,7 @@ components:
       properties:
         discardNewer:
           type: boolean
-          description: Accepts the loss of the newer state. An outdated cluster requires it.
+          description: Accepts the loss of the newer state. An outdated cluster requires it, unless the loss is empty.
     pontoon.admin.v1.ResumeClusterResponse:
       type: object
       properties:
@@ -10274,6 +10285,10 @@ components:
         incomplete:
           type: boolean
           description: True if this node is still reading scan results, as after its start. The counts are then too low.
+        outdated:
+          type: string
+          format: int64
+          description: The scanned images that may lack recent vulnerabilities, because their report is based on a database that the scanner has replaced, or that is older than its databaseage setting.
         packages:
           allOf: [{$ref: '#/components/schemas/pontoon.admin.v1.PackageCoverage'}]
           description: Set in the search for a package, because only package lists name source packages. It ignores pulled_days.
@@ -11195,6 +11210,10 @@ components:
           type: object
           description: Vulnerability counts by severity, for the platform and scanner with the most vulnerabilities.
           additionalProperties: {type: integer, format: int32}
+        outdated:
+          type: integer
+          format: int32
+          description: The number of scanned platforms whose report is outdated. See ScanCoverage.
         platforms:
           type: integer
           format: int32
