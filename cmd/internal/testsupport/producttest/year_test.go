@@ -22,8 +22,8 @@ import (
 var yearFlag = flag.Bool("product.year", false, "run the tests of long-term growth in full")
 
 const (
-	// yearDays ends with the two windows that are compared. All default retention periods have passed before the first.
-	yearDays, windowDays = 360, 60
+	// yearDays ends with the two windows that are compared. The longest retention period, 400 days, has passed before the first.
+	yearDays, windowDays = 540, 60
 	// restoreDay is the day on which the cluster is replaced.
 	restoreDay = 0
 )
@@ -128,6 +128,10 @@ func increase(samples []sizes, name string, n int) (added, before meta.RangeSize
 	return meta.RangeSize{Rows: after.Rows - before.Rows, Bytes: after.Bytes - before.Bytes}, before
 }
 
+// The Raft log keeps the size of its peak, which bbolt rounds up to a power of two. The peak can be in any round, so the file is compared
+// with four times cluster.log.size instead of its earlier size.
+const raftLogFile, maxRaftLogBytes = "/data/raft/log.*", 4 << 20
+
 func checkGrowth(t *testing.T, samples []sizes, documented map[string]documentedGrowth) {
 	const teams = windowDays / teamDays
 	last := samples[len(samples)-1]
@@ -135,6 +139,9 @@ func checkGrowth(t *testing.T, samples []sizes, documented map[string]documented
 		filled := slices.ContainsFunc(samples, func(s sizes) bool { return s[name].Rows > 0 })
 		if !filled && !slices.Contains(emptyRanges, name) {
 			t.Errorf("%q was always empty: fill it with a command in testdata/year", name)
+		}
+		if filled && slices.Contains(emptyRanges, name) {
+			t.Logf("%q is in emptyRanges, but had rows", name)
 		}
 		added, before := increase(samples, name, teams)
 		if added != (meta.RangeSize{}) {
@@ -144,6 +151,10 @@ func checkGrowth(t *testing.T, samples []sizes, documented map[string]documented
 		grows := added.Rows >= max(teams/2, before.Rows/100) || added.Bytes >= max(5*teams, before.Bytes/20)
 		rows, bytes := added.Rows*365/windowDays, added.Bytes*365/windowDays
 		switch want, listed := documented[name]; {
+		case name == raftLogFile:
+			if last[name].Bytes > maxRaftLogBytes {
+				t.Errorf("%q has %d bytes, want at most %d", name, last[name].Bytes, maxRaftLogBytes)
+			}
 		case !listed && grows:
 			t.Errorf("%q grows by %d rows or files and %d bytes a year: delete them, or explain it in %s", name, rows, bytes, growthPage)
 		case want.maxRows > 0 && last[name].Rows > want.maxRows:
@@ -154,14 +165,18 @@ func checkGrowth(t *testing.T, samples []sizes, documented map[string]documented
 	}
 }
 
-// emptyRanges have only short-lived rows, or belong to features that the workload does not use. The growth of the latter is unchecked.
+// emptyRanges have no rows at the end of any round.
 var emptyRanges = []string{
-	"absent", "access source", "activity backfill", "adopted store", "anomaly alert", "audit retention", "defect", "delegated entry",
-	"departed", "described", "disabled", "doomed", "ended freeze", "faulty", "freeze", "imported credential",
-	"imported credential name", "imported login", "inherited tag", "join token", "lock", "mirror upload", "namespace", "package list",
-	"part page", "password link", "pin", "project proxy", "proxy sighting", "range 0x27", "range 0x39", "range 0x3c", "range 0x5c",
-	"region copy", "region stores", "replica copy", "run", "scan request", "scrub finding", "seen", "served", "set aside", "setback",
-	"setting source", "store roles", "superseded piece", "ticket", "ticket attempts", "unverified", "upstream tag", "wanted",
+	// These have a single row, or rows that the workload deletes within a round.
+	"absent", "activity backfill", "audit retention", "departed", "doomed", "pin", "range 0x27", "range 0x5c", "region stores",
+	"replica copy", "scan request", "store roles", "ticket attempts", "wanted",
+	// These have a fixed limit.
+	"anomaly alert", "defect", "run", "set aside",
+	// Only an import fills these.
+	"adopted store", "faulty", "imported credential", "imported credential name", "imported login", "seen", "served", "unverified",
+	// The workload does not use the features of these, so their growth is unchecked.
+	"delegated entry", "inherited tag", "join token", "mirror upload", "package list", "part page", "range 0x39", "range 0x3c", "region copy",
+	"scrub finding", "superseded piece", "ticket",
 }
 
 // growthPage is the only list of exceptions, so that the manual cannot disagree with the test.

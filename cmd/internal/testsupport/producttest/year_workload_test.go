@@ -81,10 +81,15 @@ func (y *yearWorkload) file(name string) string {
 	return string(content)
 }
 
-// run executes each line of a script as a command. $n is the day on which the team arrived.
-func (y *yearWorkload) run(script string, n int) {
+// expand replaces the variables of a file. $n is the day on which the team arrived.
+func (y *yearWorkload) expand(text string, n int) string {
 	values := map[string]string{"n": strconv.Itoa(n), "dir": y.world.Main.Dir, "receiver": y.world.Receiver.URL}
-	for line := range strings.Lines(os.Expand(script, func(name string) string { return values[name] })) {
+	return os.Expand(text, func(name string) string { return values[name] })
+}
+
+// run executes each line of a script as a command.
+func (y *yearWorkload) run(script string, n int) {
+	for line := range strings.Lines(y.expand(script, n)) {
 		if err := y.callAs(y.world.Main.Operator(), model.Op{}).command(y.t.Context(), strings.TrimSpace(line)); err != nil {
 			y.t.Error(err)
 		}
@@ -101,6 +106,7 @@ func (y *yearWorkload) work(firstDay int) {
 	for day := range teamDays {
 		y.useRegistry(firstDay + day)
 	}
+	y.useCaches(firstDay)
 	y.replaceTeam(firstDay)
 	y.run(y.file("maintenance.txt"), firstDay)
 	time.Sleep(restTime)
@@ -123,8 +129,8 @@ func (y *yearWorkload) useRegistry(day int) {
 	y.send(model.Op{Kind: "sso-login", Name: "staff@example.com", From: "staff"})
 }
 
-// replaceTeam also pulls a new image through the cache.
-func (y *yearWorkload) replaceTeam(day int) {
+// useCaches pulls a new image through a cache. A second cache denies the image, because it is too new.
+func (y *yearWorkload) useCaches(day int) {
 	ctx, n := y.t.Context(), strconv.Itoa(day)
 	y.pushBuild(y.callAs(y.peer.As(site.Admin), model.Op{Repo: "library/base"}), "base-"+n)
 	for _, path := range []string{"/manifests/latest", "/manifests/base-" + n, "/tags/list"} {
@@ -132,7 +138,21 @@ func (y *yearWorkload) replaceTeam(day int) {
 		_, err := cache.request(ctx, http.MethodGet, path, http.Header{"Accept": {indexType}}, nil)
 		y.check(err)
 	}
+	described := y.callAs(y.world.Main.As(site.Admin), model.Op{Repo: "hub/tools"})
+	y.pushBuild(y.callAs(y.peer.As(site.Admin), model.Op{Repo: "library/tools"}), "tools-"+n)
+	_, err := described.request(ctx, http.MethodHead, "/manifests/tools-"+n, http.Header{"Accept": {indexType}}, nil) // never pulled
+	y.check(err)
+	aged := y.callAs(y.world.Main.As(site.Admin), model.Op{Repo: "aged/base"})
+	_, err = aged.request(ctx, http.MethodHead, "/manifests/base-"+n, http.Header{"Accept": {indexType}}, nil)
+	if outcomeOf(err) != model.Refused {
+		y.t.Errorf("pull a new image through a cache with a minimum age: got %v, want a denial", err)
+	}
+}
+
+func (y *yearWorkload) replaceTeam(day int) {
+	n := strconv.Itoa(day)
 	y.run("project create team$n", day)
+	y.send(model.Op{Kind: "create-user", Name: "invited" + n, N: 60}) // never logs in
 	y.send(model.Op{Kind: "create-user", Name: "local" + n, N: 60})
 	y.send(model.Op{Kind: "use-link", Name: "local" + n, NewPassword: "a"})
 	y.send(model.Op{Kind: "log-in", Name: "local" + n, Password: "a"})
@@ -142,6 +162,8 @@ func (y *yearWorkload) replaceTeam(day int) {
 	y.sendAs(lead, model.Op{Kind: "create-remote", Name: "team" + n + "/peer", Subject: site.Admin})
 	y.send(model.Op{Kind: "set-signature-rule", Project: "team" + n, Repo: "team" + n + "/**", Tag: "build-*", Name: model.SigningKeys[0]})
 	y.writeRetention("team.yml", "team"+n)
+	objects := y.expand(y.file("platform.yml"), day)
+	y.check(os.WriteFile(filepath.Join(y.world.Main.Dir, "platform.yml"), []byte(objects), 0o600))
 	y.run(y.file("team-arrives.txt"), day)
 	if day > 0 {
 		y.send(model.Op{Kind: "delete-tag", Repo: "prod/app", Tag: fmt.Sprint("v", day-teamDays)})
