@@ -331,6 +331,24 @@ func (c Copier) OldestToKeep(ctx context.Context, since time.Time, limit uint64)
 	return index, nil
 }
 
+// NewestBefore returns the index of the newest snapshot in the second archive, up to the index limit, that precedes a cluster time.
+// It returns 0 if there is none. A snapshot whose key is gone counts as old enough, because nothing might expire otherwise.
+func (c Copier) NewestBefore(ctx context.Context, clusterTime int64, limit uint64) (uint64, error) {
+	all, err := List(ctx, c.To, c.ClusterID)
+	for _, stored := range slices.Backward(all) {
+		if !stored.Complete || stored.Incarnation != c.Incarnation || stored.Index > limit {
+			continue
+		}
+		switch m, err := readStoredManifest(ctx, c.Keys.Archive(c.To), stored.Place); {
+		case errors.Is(err, crypt.ErrNoKey), err == nil && m.ClusterTime <= clusterTime:
+			return stored.Index, nil
+		case err != nil && !IsLost(err) && !blobs.IsUnreadable(err):
+			return 0, err
+		}
+	}
+	return 0, err
+}
+
 // Expire deletes from the second archive everything that precedes the snapshot at the index oldest: older snapshots and log
 // segments, earlier incarnations, and the backups of predecessors, the clusters from which this one was restored.
 func (c Copier) Expire(ctx context.Context, oldest uint64, predecessors []string) error {

@@ -23,7 +23,7 @@ var (
 	ErrGap = errors.New("the log has a gap")
 	// ErrNoSnapshot means that no complete snapshot in the archive matches the request.
 	ErrNoSnapshot = errors.New("no such backup")
-	// ErrUnreached means that the archive ends before the requested index or time.
+	// ErrUnreached means that the archive ends before the requested index or time, or that the time is ambiguous.
 	ErrUnreached = errors.New("cannot be reached")
 )
 

@@ -89,6 +89,11 @@ func Load(ctx context.Context, s *Snapshot, store *kv.Store, to Target, progress
 	if err := l.checkManifest(); err != nil {
 		return nil, fmt.Errorf("load backup: %w", err)
 	}
+	if to.WallTime != 0 && s.Log() != nil {
+		if err := l.checkClock(s.Log()); err != nil {
+			return nil, err
+		}
+	}
 	l.lastGood = s.Manifest().Index
 	if err := l.replay(); err != nil {
 		return nil, &replayError{cause: err, lastGood: l.lastGood, unreadable: l.unreadable}

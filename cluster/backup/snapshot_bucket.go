@@ -99,12 +99,13 @@ func OpenBucket(ctx context.Context, archive blobs.Archive, sel Selector) (*Snap
 	if err := checkSingleCluster(all); err != nil {
 		return nil, err
 	}
-	for _, s := range slices.Backward(all) {
+	for i, s := range slices.Backward(all) {
 		snap, err := OpenStored(ctx, archive, s.Place)
 		if err != nil {
 			return nil, err // Never fall back to an older snapshot silently; it can be selected by name.
 		}
-		if sel.MaxWallTime == 0 || snap.Manifest().WallTime <= sel.MaxWallTime {
+		m := snap.Manifest()
+		if sel.MaxWallTime == 0 || (m.WallTime <= sel.MaxWallTime && !m.mayBeLater(ctx, archive, all[:i], sel.MaxWallTime)) {
 			snap.selector = sel
 			return snap, nil
 		}
@@ -154,6 +155,14 @@ func OpenStored(ctx context.Context, archive blobs.Archive, p Place) (*Snapshot,
 	}
 	s.log = OpenLog(archive, p.ClusterID, p.Incarnation)
 	return s, nil
+}
+
+func readStoredManifest(ctx context.Context, archive blobs.Archive, p Place) (*Manifest, error) {
+	s, err := OpenStored(ctx, archive, p)
+	if err != nil {
+		return nil, err
+	}
+	return s.Manifest(), s.Close()
 }
 
 func openAt(ctx context.Context, archive blobs.Archive, p Place) (*Snapshot, error) {

@@ -13,7 +13,7 @@
 //   - REPLICA-1: if the marker reports the replica as complete up to an index, the replica has received a backup that restores
 //     that index, and every layer of that state that was not lost. Each of them was read back and verified.
 //   - REPLICA-2: a layer is deleted from the replica only after the primary store has deleted it, and after all backups that
-//     need it have been deleted from the replica. Backups are kept for at least [Config.KeepFor], and the backup
+//     need it have been deleted from the replica. Backups are kept for at least [Config.KeepFor] of cluster time, and the backup
 //     of the last complete moment is kept, unless an operator calls [Replica.Prune].
 //     Objects that another program has written are never deleted. Other unknown objects must be sealed or released (GC-11).
 //   - REPLICA-3: an unusually large share of the layers is deleted only after an operator has approved it.

@@ -51,10 +51,12 @@ func (m *maintenance) copyMissingBackups(ctx context.Context, position backup.Co
 
 func (m *maintenance) deleteExpired(ctx context.Context, limit uint64) error {
 	var row *metav1.Replica
+	var now int64
 	err := m.view(ctx, meta.Read{}, func(v *meta.View) (err error) {
 		if index, found, _ := v.OldestRestorable(); found { // The next call returns the error.
 			limit = min(limit, index)
 		}
+		now = v.ClusterTime()
 		row, err = v.Replica()
 		return err
 	})
@@ -66,6 +68,9 @@ func (m *maintenance) deleteExpired(ctx context.Context, limit uint64) error {
 		return err
 	}
 	oldest, err := m.backups.OldestToKeep(ctx, time.Now().Add(-keepFor), limit)
+	if err == nil && oldest > 0 { // Object locks end by the wall clock, but that may be wrong.
+		oldest, err = m.backups.NewestBefore(ctx, now-int64(keepFor), oldest)
+	}
 	if err != nil || oldest == 0 {
 		return err
 	}

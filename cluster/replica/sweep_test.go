@@ -288,3 +288,25 @@ func TestAPostponedSweepIsNoFailure(t *testing.T) {
 		c.expectCopies(false, deleted)
 	})
 }
+
+// REPLICA-2
+func TestAJumpOfTheWallClockExpiresNothing(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *testCluster) {
+		c.push(10)
+		c.lead()
+		c.expectComplete(untilCopied)
+		oldest := c.snapshots("c0")[0].Index
+		for range 2 * untilExpired / untilCopied { // Cluster time passes at a tenth of the speed.
+			c.mu.Lock()
+			c.clock -= int64(untilCopied * 9 / 10)
+			c.mu.Unlock()
+			time.Sleep(untilCopied)
+			c.push(10)
+			index, _ := c.state.Applied()
+			c.must(`open_backup {id: "%032d" place: %q}`, index, backup.PlaceArchive)
+		}
+		if all := c.snapshots("c0"); all[0].Index != oldest || len(all) < 3 {
+			t.Errorf("got %d snapshots from index %d, want all from %d", len(all), all[0].Index, oldest)
+		}
+	})
+}
