@@ -239,6 +239,7 @@ func (t accounts) applyPolicy(c *metav1.ApplyPolicy) (*metav1.Result, error) {
 // commitPolicy makes next, which still has the current revision number, the next revision.
 func (t accounts) commitPolicy(next *metav1.Policy) {
 	next.Revision, next.Applied = next.GetRevision()+1, t.tx.stamp()
+	t.tx.noteRevocation(narrowsAccess(t.tx.rules.Policy(), next))
 	t.storePolicy(next)
 	t.tx.rules = t.tx.rules.WithPolicy(next)
 }

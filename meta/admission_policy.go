@@ -198,5 +198,6 @@ func (t *change) nextPolicy(old, given *metav1.VerdictPolicy, revision uint64, q
 		return nil, nil
 	}
 	next.Revision, next.Applied = old.GetRevision()+1, t.stamp()
+	t.noteRevocation(narrowsPulls(old, next))
 	return next, nil
 }

@@ -29,21 +29,6 @@ func IsClientChange(c *metav1.Command) bool {
 	return method != "" && method != "system"
 }
 
-// mayRevokeAccess reports whether a state from before an event may accept a credential or a request that is denied after it.
-func mayRevokeAccess(action metav1.Action) bool {
-	switch action {
-	case metav1.Action_ACTION_APPLY_POLICY, metav1.Action_ACTION_REVOKE_SECRET, metav1.Action_ACTION_DISABLE_SUBJECT,
-		metav1.Action_ACTION_REMOVE_ROBOT, metav1.Action_ACTION_UPDATE_ROBOT, metav1.Action_ACTION_DELETE_USER,
-		metav1.Action_ACTION_RESET_PASSWORD, metav1.Action_ACTION_SET_PASSWORD, metav1.Action_ACTION_ENROLL_TOTP,
-		metav1.Action_ACTION_SUSPEND_ACCOUNT, metav1.Action_ACTION_FORGET_ACCOUNT, metav1.Action_ACTION_MOVE_USER,
-		metav1.Action_ACTION_UPDATE_PROJECT, metav1.Action_ACTION_DELETE_PROJECT, metav1.Action_ACTION_SET_MEMBER,
-		metav1.Action_ACTION_REMOVE_MEMBER, metav1.Action_ACTION_REVOKE_SIGNATURES, metav1.Action_ACTION_REVOKE_JOIN_TOKEN,
-		metav1.Action_ACTION_RENEW_RECOVERY_CODES, metav1.Action_ACTION_IMPORT_USER:
-		return true
-	}
-	return false
-}
-
 // Timelines returns the clock, which has the last entry and the last client change, and the timelines, oldest first. Below version
 // 12, the clock has only times and there are no timelines.
 func (v *View) Timelines() (*metav1.Clock, []*metav1.Timeline, error) {
@@ -82,7 +67,7 @@ func (b *applyBatch) recordEntry(e LogEntry, before *metav1.Clock, changed uint6
 	switch {
 	case before.GetIndex() == 0: // The cluster was just created, upgraded or restored.
 		next.After = e.Index - 1
-	case before.GetTerm() == e.Term:
+	case before.GetTerm() == e.Term && !revoked:
 		return b.flushWrites()
 	default:
 		t.read(timelinesKey(), &row)
@@ -90,7 +75,12 @@ func (b *applyBatch) recordEntry(e LogEntry, before *metav1.Clock, changed uint6
 	if t.err != nil {
 		return t.err
 	}
-	row.Timelines = append(row.Timelines, next)
+	if len(row.Timelines) == 0 || before.GetTerm() != e.Term {
+		row.Timelines = append(row.Timelines, next)
+	}
+	if current := row.Timelines[len(row.Timelines)-1]; revoked && current.GetFirstRevokedWallTime() == 0 {
+		current.FirstRevokedWallTime = b.clock.GetRevokedWallTime()
+	}
 	row.Timelines = slices.Delete(row.Timelines, 0, max(0, len(row.Timelines)-maxTimelines))
 	t.put(timelinesKey(), &row)
 	return b.flushWrites()

@@ -50,7 +50,7 @@ func (t *change) event(e *metav1.Event) {
 	t.addContentDetails(e)
 	t.put(positionKey(t.key[:0], rangeEvent, t.index, t.events), e)
 	t.events++
-	t.revokesAccess = t.revokesAccess || mayRevokeAccess(e.GetAction())
+	t.noteRevocation(isRevocation(e.GetAction()))
 }
 
 // grantingRule returns the name of the access rule that allows the actor to cause an event. It is empty for actions that

@@ -142,6 +142,7 @@ func (t accounts) setSecretExpiry(subject, id string, expires int64) error {
 		return conflict(metav1.Noun_NOUN_SECRET, "secret %s: is no longer the newest valid secret of %s", clip(id), clip(subject))
 	}
 	row := valid[len(valid)-1].Secret
+	t.tx.noteRevocation(expires != 0 && !valid[len(valid)-1].Ended(expires))
 	row.Expires = expires
 	t.tx.put(secretKey(nil, subject, id), row)
 	t.tx.event(&metav1.Event{Action: metav1.Action_ACTION_UPDATE_ROBOT, Subject: subject, Secret: id})

@@ -280,7 +280,9 @@ func (t *txn) saveProject(row *metav1.Project) error {
 func (t *change) putProject(row *metav1.Project) {
 	row.Changed = t.stamp()
 	t.put(nameKey(nil, rangeProject, row.GetName()), row)
+	old := t.rules.ProjectPolicy(row.GetName())
 	t.rules = t.rules.WithProjects(map[string]*metav1.Project{row.GetName(): row})
+	t.noteRevocation(narrowsAccess(old, t.rules.ProjectPolicy(row.GetName())))
 }
 
 func (t *change) projectEvent(action metav1.Action, project, subject string) {

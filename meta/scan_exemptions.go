@@ -249,6 +249,7 @@ func (t *change) setExemption(c *metav1.SetExemption) (*metav1.Result, error) {
 				name, strings.TrimSpace(e.GetId()+" "+e.GetPackage()), (e.GetUntil()-t.wall)/units.Second, e.GetReason()),
 		})
 	}
+	t.noteRevocation(e.GetUntil() < existing.GetUntil())
 	t.putExemptions(exemptionKey(nil, pattern), &metav1.Exemptions{Exemptions: all})
 	return nil, nil
 }

@@ -68,6 +68,7 @@ func (t localUsers) setPassword(subject string, row *metav1.User, p *metav1.Pass
 		return err
 	}
 	t.endLogins(subject, row, keepSession)
+	t.tx.noteRevocation(row.GetPassword() != nil)
 	t.dropLink(subject)
 	row.Password = &metav1.Password{Scheme: p.GetScheme(), Sealed: p.GetSealed(), Generation: row.GetGeneration(), Changed: t.tx.stamp()}
 	return nil

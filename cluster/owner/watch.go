@@ -48,11 +48,14 @@ type Watch struct {
 	// began is the start of the first check, and lastFoundKey is the key of the newest layer that was found in the store.
 	began        time.Time
 	lastFoundKey string
+	// accepted is the last place that has passed checkCopy.
+	accepted string
 }
 
 // Store describes this node's store to a Watch.
 type Store struct {
 	Blobs blobs.Store
+	Keys  blobs.KeyWriter
 	// Objects holds the marker. It is nil if the store cannot hold one.
 	Objects blobs.Objects
 	// Markers is Objects with the ability to follow pointers. It may be nil.
@@ -106,6 +109,9 @@ type Cluster struct {
 	Outdated func(context.Context) bool
 	// Expected calls fn with the current state and the store's name in it, unless the store is allowed to lack layers. It may be nil.
 	Expected func(ctx context.Context, fn func(v *meta.View, store string) error) error
+	// LastWrite returns the place and the log index that the store records for the cluster's last write. It may be nil, and
+	// needs Expected and Store.Keys.
+	LastWrite func(context.Context) (place string, index uint64, err error)
 }
 
 // Layer is the key and the expected size of a layer.
@@ -269,13 +275,13 @@ func (w *Watch) check(ctx context.Context, ours []string, local Sight) error {
 		w.setResult(checkResult{problem: problem})
 		return nil
 	}
-	if marked && w.cluster.Removed != nil {
-		problem, err := w.cluster.Removed(ctx)
+	if marked {
+		result, err := w.checkMarked(ctx, local, layers)
 		if err != nil {
 			return err
 		}
-		if problem != "" {
-			w.setResult(checkResult{problem: problem})
+		if result.problem != "" {
+			w.setResult(result)
 			return nil
 		}
 	}
@@ -301,6 +307,16 @@ func (w *Watch) check(ctx context.Context, ours []string, local Sight) error {
 		return nil
 	}
 	return w.compareWithPeers(ctx, ours, local, layers, keys)
+}
+
+// checkMarked returns a problem for a store that is wrong although it has the cluster's marker.
+func (w *Watch) checkMarked(ctx context.Context, local Sight, layers []Layer) (checkResult, error) {
+	if w.cluster.Removed != nil {
+		if problem, err := w.cluster.Removed(ctx); err != nil || problem != "" {
+			return checkResult{problem: problem}, err
+		}
+	}
+	return w.checkCopy(ctx, local, layers)
 }
 
 // checkRole reports whether the store's role in the metadata decides the check, and with which problem.

@@ -20,7 +20,8 @@
 //   - STANDBY-7: a replica that is emptied or rolled back does not roll the state back, unless the primary site continues from
 //     the older state.
 //   - STANDBY-8: a node that is killed during a failover starts again. It finishes the failover, or reports it as unfinished.
-//   - STANDBY-9: nothing is served from a state that has been known to lack a revocation for 30 seconds, or since the node's start.
+//   - STANDBY-9: nothing is served from a state that has been known to lack a revocation for 30 seconds, or since the node's start,
+//     unless [Config.IgnoreRevocations] is set. That also applies to a node that can no longer follow.
 //
 // # Non-guarantees
 //

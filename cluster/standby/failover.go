@@ -93,7 +93,7 @@ func (s *Standby) beginFailover(ctx context.Context, o Options) (m replica.Marke
 	if _, err := s.catchUp(ctx, m); err != nil {
 		return m, err
 	}
-	if err := s.checkRevocations(ctx); errors.Is(err, errLacksRevocation) && !o.KeepSecrets {
+	if _, err := s.checkLosses(ctx); errors.Is(err, errLacksRevocation) && !o.KeepSecrets {
 		return m, fmt.Errorf("the command has changed nothing: %w. If the primary site still runs, wait for the replica instead", err)
 	}
 	if !o.Force && m.Failover == nil {
@@ -111,30 +111,25 @@ func (s *Standby) beginFailover(ctx context.Context, o Options) (m replica.Marke
 
 var errLacksRevocation = errors.New("the replica's log lacks a change of access")
 
-// checkRevocations returns errLacksRevocation if a failover would undo a revocation, and another error if that is unknown.
-func (s *Standby) checkRevocations(ctx context.Context) error {
-	if s.cfg.MissingRevocation == nil {
-		return nil
+// checkLosses returns errLacksRevocation if a failover would undo a revocation, and another error if that is unknown.
+func (s *Standby) checkLosses(ctx context.Context) (warnings []string, err error) {
+	if s.cfg.Losses == nil {
+		return nil, nil
 	}
 	v := s.current.View()
 	defer v.Close()
-	clock, _, _ := v.Timelines() // The next call returns the error.
-	system, err := v.System()
-	if err != nil {
-		return err
-	}
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	missing, err := s.cfg.MissingRevocation(ctx, system, clock.GetRevokedWallTime())
+	warnings, missing, err := s.cfg.Losses(ctx, v)
 	if missing != 0 {
-		return fmt.Errorf("%w at %s, so revoked credentials work again after a failover. "+
+		return warnings, fmt.Errorf("%w at %s, so revoked credentials work again after a failover. "+
 			"Only `pontoon standby failover --keep-secrets` accepts that. Repeat recent revocations afterwards",
 			errLacksRevocation, time.Unix(0, missing).UTC().Format(time.RFC3339))
 	}
 	if err != nil {
-		return fmt.Errorf("cannot check for later revocations: %w", err)
+		return warnings, fmt.Errorf("cannot check for later revocations: %w", err)
 	}
-	return nil
+	return warnings, nil
 }
 
 // checkPlanned returns an error if a planned failover would break images that the primary site can still repair. A failover
@@ -194,7 +189,9 @@ func (s *Standby) finishFailover(ctx context.Context, m replica.Marker, preview 
 		return nil, err
 	}
 	report := &Report{Warnings: append([]string{}, warnings...)}
-	if err := s.checkRevocations(ctx); err != nil {
+	losses, err := s.checkLosses(ctx)
+	report.Warnings = append(report.Warnings, losses...)
+	if err != nil {
 		report.Warnings = append(report.Warnings, err.Error())
 	}
 	v := s.current.View()

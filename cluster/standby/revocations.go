@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/pontoon-registry/pontoon/cluster/refusal"
-	"github.com/pontoon-registry/pontoon/cluster/replica"
 )
 
 // revocationInterval is how often the replica is checked for revocations. It records one before its log has it, so a state is served
@@ -25,7 +24,7 @@ type revocationWatch struct {
 }
 
 // watchRevocations checks for revocations if that is due, and returns the error of the last check. The caller must hold s.working.
-func (s *Standby) watchRevocations(ctx context.Context, m replica.Marker) error {
+func (s *Standby) watchRevocations(ctx context.Context, following bool) error {
 	if s.cfg.AwaitedRevocation == nil || s.current == nil {
 		return nil
 	}
@@ -39,9 +38,9 @@ func (s *Standby) watchRevocations(ctx context.Context, m replica.Marker) error 
 	}
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	missing, err := s.cfg.AwaitedRevocation(ctx, m.Source().Cluster, v)
-	// A later revocation must not postpone the deadline of an earlier one.
-	isPending := revoked < w.awaited && (missing != 0 || err != nil)
+	missing, err := s.cfg.AwaitedRevocation(ctx, s.writer, v)
+	// A later revocation must not postpone the deadline of an earlier one, and an unmounted or replaced store must not end it.
+	isPending := revoked < w.awaited && (missing != 0 || err != nil || !following)
 	if !isPending && missing != w.awaited {
 		w.awaited, w.deadline = missing, time.Now()
 		if !w.checked.IsZero() { // A node that has not served yet needs no grace.
@@ -63,6 +62,7 @@ func (w revocationWatch) checkDeadline() error {
 	if w.awaited == 0 || time.Now().Before(w.deadline) {
 		return nil
 	}
-	return refusal.Unavailable("the standby site lacks the primary site's change of access at %s",
+	return refusal.Unavailable(
+		"the standby site lacks the primary site's change of access at %s, and serves only with standby.ignorerevocations",
 		time.Unix(0, w.awaited).UTC().Format(time.RFC3339))
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/pontoon-registry/pontoon/blobs"
+	"github.com/pontoon-registry/pontoon/cluster/replica"
 	"github.com/pontoon-registry/pontoon/meta"
 )
 
@@ -45,6 +46,7 @@ func TestAStandbyServesNoStateThatLacksARevocation(t *testing.T) {
 			for range d / time.Second {
 				revocations++
 				p.must(`set_project_member {project: "team" subject: "user:u%d" role: "viewer"}`, revocations)
+				p.must(`set_project_member {project: "team" subject: "user:u%d"}`, revocations)
 				time.Sleep(time.Second)
 				each()
 			}
@@ -76,4 +78,45 @@ func TestAStandbyServesNoStateThatLacksARevocation(t *testing.T) {
 		time.Sleep(untilFollowed)
 		check(t, s.Ready(t.Context()))
 	})
+}
+
+func TestAStandbyThatCannotFollowChecksForRevocations(t *testing.T) {
+	for _, cause := range []string{"failover", "unreadable marker"} {
+		t.Run(cause, func(t *testing.T) {
+			withSites(t, func(t *testing.T, p *primarySite, other *Standby) {
+				var revoking atomic.Value
+				c := p.standbyConfig("watching")
+				c.MaxAge = time.Hour
+				c.AwaitedRevocation = func(_ context.Context, cluster string, _ *meta.View) (int64, error) {
+					if revoking.Load() == cluster {
+						return 1, nil
+					}
+					return 0, nil
+				}
+				s, err := Open(c)
+				check(t, err)
+				start(t, func(ctx context.Context) error { s.Run(ctx); return s.Close() })
+				time.Sleep(untilFollowed)
+				p.stop()
+				cluster := "c0"
+				if cause == "failover" {
+					report, err := other.Failover(t.Context(), Options{})
+					check(t, err)
+					cluster = report.Cluster
+				} else {
+					_, version, err := p.replica.Get(t.Context(), replica.MarkerName)
+					check(t, err)
+					_, err = p.replica.PutIfMatch(t.Context(), replica.MarkerName, []byte("?"), version)
+					check(t, err)
+				}
+				time.Sleep(2 * revocationGrace)
+				check(t, s.Ready(t.Context()))
+				revoking.Store(cluster)
+				time.Sleep(2 * revocationGrace)
+				if s.Ready(t.Context()) == nil {
+					t.Error("the standby serves without the revocation")
+				}
+			})
+		})
+	}
 }

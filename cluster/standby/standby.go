@@ -1,7 +1,6 @@
 package standby
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -43,7 +42,7 @@ var ErrReadOnly = meta.Refuse(metav1.Kind_KIND_UNSUPPORTED, metav1.Noun_NOUN_FRE
 
 var errIncomplete = withAdvice("the replica is not complete yet", primaryAdvice)
 
-// Config configures a Standby. All fields except MissingRevocation and AwaitedRevocation are required.
+// Config configures a Standby. All fields except Losses and AwaitedRevocation are required.
 type Config struct {
 	// Layers, Objects and Archive are the replica store. Archive must decrypt encrypted backups.
 	Layers  blobs.Source
@@ -53,10 +52,10 @@ type Config struct {
 	// and returns an error if the store is not mounted.
 	Location, StoreName string
 	Prepare             func() error
-	// MissingRevocation returns the wall time of the last revocation that the store records and a state lacks, or 0. revoked is
-	// that of the state's last revocation.
-	MissingRevocation func(ctx context.Context, system *metav1.System, revoked int64) (int64, error)
-	// AwaitedRevocation is like MissingRevocation, for the cluster that owns the replica. It ignores the revocations of clones.
+	// Losses describes what a failover to a state would lose. revocation is the wall time of the last revocation that the store
+	// records and the state lacks, or 0.
+	Losses func(ctx context.Context, v *meta.View) (warnings []string, revocation int64, err error)
+	// AwaitedRevocation returns that time for the revocations of one cluster. It ignores the revocations of clones.
 	AwaitedRevocation func(ctx context.Context, cluster string, v *meta.View) (int64, error)
 	// SecretIDs identifies the node's cluster secrets.
 	SecretIDs []string
@@ -64,6 +63,8 @@ type Config struct {
 	DataDir, Node string
 	// MaxAge is how old the state may be and still be served.
 	MaxAge time.Duration
+	// IgnoreRevocations reports a missing revocation as a problem, and continues to serve.
+	IgnoreRevocations bool
 	// NoLogin means that the node allows everything without a login. It then cannot stand in for a cluster that has logins.
 	NoLogin bool
 	Log     *slog.Logger
@@ -85,6 +86,8 @@ type Standby struct {
 	nextFallBack time.Time
 	// polled is cfg.Objects, for updates. working guards it.
 	polled blobs.Objects
+	// writer is the last cluster that was known to write to the store. working guards it.
+	writer string
 
 	mu sync.Mutex // guards cfg.SecretIDs and the fields below; except for unserved, their writers also hold working
 	// current is nil until a state has been loaded. arrivals and asOf describe it.
@@ -246,31 +249,41 @@ func (s *Standby) checkSecret(m replica.Marker) error {
 		"webhooks and the passwords of users and remotes, and change the CA", "copy cluster.secretfile from there")
 }
 
-// update reads the marker, and brings the state to its position.
+// update follows the replica, and checks for revocations even if that fails.
 func (s *Standby) update(ctx context.Context) error {
+	warnings, err := s.followMarker(ctx)
+	warnings = append(warnings, s.watchRevocations(ctx, err == nil))
+	if s.cfg.IgnoreRevocations {
+		warnings = append(warnings, s.revocations.checkDeadline())
+	}
+	s.setWarnings(ctx, warnings)
+	return err
+}
+
+// followMarker reads the marker, and brings the state to its position.
+func (s *Standby) followMarker(ctx context.Context) (warnings []error, err error) {
 	m, err := s.readMarkerFrom(ctx, s.polled)
 	if err != nil {
-		s.setWarnings(ctx, nil)
-		return err
+		return nil, err
 	}
 	if m.Failover != nil {
 		id, err := s.storeOwner(ctx)
 		if err != nil {
-			return err
+			return nil, err
 		}
 		if id != "" {
+			s.writer = id
 			s.replacedOnce.Do(func() { close(s.replaced) })
-			s.setWarnings(ctx, nil)
-			return s.checkJoined(m.Failover)
+			return nil, s.checkJoined(m.Failover)
 		}
 	}
+	s.writer = m.Source().Cluster
 	err = s.advance(ctx, m)
-	warnings := []error{s.checkSecret(m), s.checkLoginKnown(), s.watchRevocations(ctx, m)}
+	warnings = []error{s.checkSecret(m), s.checkLoginKnown()}
 	if !errors.Is(err, errIncomplete) {
 		warnings = append(warnings, s.checkMarker(m))
 	}
-	s.setWarnings(ctx, warnings)
-	return err
+	return warnings, err
 }
 
 // publishAt serves l, which has reached the marker's position. The cluster removes a layer from its queue only after it has
@@ -356,7 +369,10 @@ func (s *Standby) openView() (*meta.View, error) {
 		return nil, refusal.Unavailable("the standby site is %v behind the primary site, which is more than standby.maxage",
 			age.Round(time.Second))
 	}
-	if err := cmp.Or(s.checkLogin(), s.revocations.checkDeadline()); err != nil {
+	if err := s.checkLogin(); err != nil {
+		return nil, err
+	}
+	if err := s.revocations.checkDeadline(); err != nil && !s.cfg.IgnoreRevocations {
 		return nil, err
 	}
 	v := s.current.View()

@@ -87,7 +87,7 @@ func backupKeys(c *Config) []key {
 			path: "backup.enabled",
 			into: flag{&b.Enabled},
 			doc: "Takes automatic backups of the metadata. " +
-				"Default: true if the storage is an object store, or a backup location, a replica or regions are set.",
+				"Default: true if the storage is an object store, or a backup location, a replica, regions or standby.enabled are set.",
 		},
 		{path: "backup.schedule", into: text{&b.Schedule, backupSchedule}, def: backup.DefaultSchedule, blank: true,
 			doc: "When full backups are taken: a cron expression with five fields, @daily, or @every and a duration."},
@@ -267,7 +267,7 @@ func (c *Config) resolveBackup(p *parser) {
 	}
 	if !p.named("backup.enabled") {
 		regional := len(cmp.Or(p.sectionsAt(regionsPath).node, scalar("")).Content) > 0
-		b.Enabled = c.Storage.IsBucket() || b.Directory != "" || b.ownBucket || c.Replica.Configured() || regional
+		b.Enabled = c.Storage.IsBucket() || b.Directory != "" || b.ownBucket || c.Replica.Configured() || regional || c.Standby.Enabled
 	}
 	b.keepOnly(driver)
 }

@@ -10,8 +10,9 @@ import (
 
 // StandbyConfig holds the standby section.
 type StandbyConfig struct {
-	Enabled bool
-	MaxAge  time.Duration
+	Enabled           bool
+	MaxAge            time.Duration
+	IgnoreRevocations bool
 }
 
 func standbyKeys(c *StandbyConfig) []key {
@@ -32,6 +33,13 @@ func standbyKeys(c *StandbyConfig) []key {
 				"It limits how long a revoked login can work there. " +
 				"Set a value below six minutes at the primary site too. " +
 				"It is also how long an outdated or replaced cluster keeps serving clients.",
+		},
+		{
+			path: "standby.ignorerevocations",
+			into: flag{&c.IgnoreRevocations},
+			def:  "false",
+			doc: "Lets a standby or an outdated cluster serve pulls although it is known to lack a revocation. " +
+				"Revoked credentials then work there, so set it only during an outage.",
 		},
 	}
 }

@@ -30,21 +30,11 @@ func (a *app) readHeads(ctx context.Context, c *config.Config, clusterID string)
 	return heads
 }
 
-// describeLaterChanges describes the changes that the heads show after the end of a state. It returns "" if there are none.
-func describeLaterChanges(heads outdated.Progress, state string, end backup.Position) string {
-	changed := backup.Position{Incarnation: heads.Incarnation, Index: heads.Changed.Index}
-	if heads.Changed.Time <= end.WallTime || changed.Compare(end) <= 0 {
-		return ""
-	}
-	return fmt.Sprintf("%s ends at %s (index %d), but the cluster accepted changes until %s. "+
-		"Look for intact data directories, or for another backup location", state, formatWallTime(end.WallTime), end.Index, heads.Changed)
-}
-
 // checkLaterChanges warns if the latest backup lacks changes that the heads show. It stops a start script, because members that are
 // only switched off may have them, unless they are the expected loss: the last seconds, or those of a single node without a log.
 func (a *app) checkLaterChanges(c *config.Config, heads outdated.Progress, l *backup.Loaded, unattended bool) error {
 	end := backup.Position{Incarnation: l.System.GetIncarnation(), Index: l.Index, WallTime: l.WallTime}
-	problem := describeLaterChanges(heads, "the backup", end)
+	problem := heads.DescribeLaterChanges("the backup", end)
 	if problem == "" {
 		return nil
 	}

@@ -66,7 +66,7 @@ func (a *app) checkLosses(r *cluster.Recovery, heads outdated.Progress, keepSecr
 		return err
 	}
 	end := backup.Position{Incarnation: system.GetIncarnation(), Index: clock.GetIndex(), WallTime: clock.GetWallTime()}
-	if problem := describeLaterChanges(heads, "this node's history", end); problem != "" {
+	if problem := heads.DescribeLaterChanges("this node's history", end); problem != "" {
 		_, _ = fmt.Fprintf(a.err, "warning: %s\n", problem)
 	}
 	missing := heads.MissingRevocation(system, clock.GetRevokedWallTime())

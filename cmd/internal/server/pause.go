@@ -22,6 +22,8 @@ func (r *registry) openPause(ctx context.Context, ledger meta.Ledger) {
 		LogInStore: r.cfg.Backup.Enabled && r.cfg.Backup.Log && storage.BackupsFollowLayers(r.cfg),
 		MaxAge:     r.cfg.Standby.MaxAge,
 		Log:        r.log,
+
+		IgnoreRevocations: r.cfg.Standby.IgnoreRevocations,
 	})
 	r.ledger = guard
 	addLeaderJob(r.node, "pause", guard.Lead)

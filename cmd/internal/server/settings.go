@@ -128,18 +128,22 @@ func (r *registry) primaryDifferences(ctx context.Context) map[string]string {
 	if r.isMember() {
 		return found
 	}
-	settings := r.comparedSettings()
 	_ = r.standby.View(ctx, meta.Read{}, func(v *meta.View) error { // the job standby reports a state that cannot be served
-		primary := v.Access().SecuritySettings()
-		for _, own := range settings {
-			name := own.GetName()
-			if value, known := primary[name]; known && value != own.GetValue() {
-				found[name] = fmt.Sprintf("%s is %q on this standby node, and %q at the primary site: make it the same at both sites",
-					name, own.GetValue(), value)
-			}
-		}
+		found = r.differencesFrom(v)
 		return nil
 	})
+	return found
+}
+
+func (r *registry) differencesFrom(v *meta.View) map[string]string {
+	found, primary := map[string]string{}, v.Access().SecuritySettings()
+	for _, own := range r.comparedSettings() {
+		name := own.GetName()
+		if value, known := primary[name]; known && value != own.GetValue() {
+			found[name] = fmt.Sprintf("%s is %q on this standby node, and %q at the primary site: make it the same at both sites",
+				name, own.GetValue(), value)
+		}
+	}
 	return found
 }
 

@@ -5,15 +5,17 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
+	"slices"
 	"sync"
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/pontoon-registry/pontoon/cluster/backup"
 	"github.com/pontoon-registry/pontoon/cluster/standby"
 	"github.com/pontoon-registry/pontoon/cmd/internal/recovery/outdated"
 	"github.com/pontoon-registry/pontoon/cmd/internal/storage"
 	"github.com/pontoon-registry/pontoon/meta"
-	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
 // errReplaced is the cause with which a standby stops after a member has taken its listeners.
@@ -91,10 +93,7 @@ func (r *registry) openStandby(ctx context.Context) error {
 	}
 	c := r.standbyConfig()
 	c.Archive = archive
-	c.MissingRevocation = func(ctx context.Context, system *metav1.System, revoked int64) (int64, error) {
-		heads, err := outdated.ReadProgress(ctx, system.GetClusterId(), r.stores.First.Archive)
-		return heads.MissingRevocation(system, revoked), err
-	}
+	c.Losses = r.failoverLosses
 	c.AwaitedRevocation = func(ctx context.Context, cluster string, v *meta.View) (int64, error) {
 		heads, err := outdated.ReadProgress(ctx, cluster, r.stores.First.Archive)
 		if err != nil {
@@ -116,6 +115,22 @@ func (r *registry) openStandby(ctx context.Context) error {
 	return nil
 }
 
+// failoverLosses implements standby.Config.Losses, with the checks of a restore.
+func (r *registry) failoverLosses(ctx context.Context, v *meta.View) (warnings []string, revocation int64, err error) {
+	clock, _, _ := v.Timelines() // The next call returns the error.
+	system, err := v.System()
+	if err != nil {
+		return nil, 0, err
+	}
+	warnings = slices.Sorted(maps.Values(r.differencesFrom(v)))
+	heads, err := outdated.ReadProgress(ctx, system.GetClusterId(), r.stores.First.Archive)
+	end := backup.Position{Incarnation: system.GetIncarnation(), Index: v.Index(), WallTime: v.WallTime()}
+	if lost := heads.DescribeLaterChanges("the replica's log", end); lost != "" {
+		warnings = append(warnings, lost)
+	}
+	return warnings, heads.MissingRevocation(system, clock.GetRevokedWallTime()), err
+}
+
 // standbyConfig returns the configuration of package standby, without the archive.
 func (r *registry) standbyConfig() standby.Config {
 	s := r.stores.First
@@ -129,7 +144,7 @@ func (r *registry) standbyConfig() standby.Config {
 		Location: s.Location, StoreName: storage.Name, Prepare: checkMounted, SecretIDs: r.secrets.trust.SecretIDs(),
 		Layers: s.Blobs, Objects: s.Objects,
 		DataDir: r.cfg.Cluster.DataDir, Node: r.cfg.Cluster.NodeName, MaxAge: r.cfg.Standby.MaxAge, Log: r.log,
-		NoLogin: !r.cfg.Auth.Login(),
+		NoLogin: !r.cfg.Auth.Login(), IgnoreRevocations: r.cfg.Standby.IgnoreRevocations,
 	}
 }
 

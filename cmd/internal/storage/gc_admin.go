@@ -154,6 +154,9 @@ func (g *Collector) Adopt(
 			return nil, meta.Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_STORE, "take ownership: %s", err)
 		}
 	}
+	if identity := g.owner.storeIdentity; identity != nil && identity.Alone() { // A copy of the store has the cluster's marker.
+		adoption.Needless, adoption.Search = false, true
+	}
 	out := &adminv1.Adoption{Needless: adoption.Needless, Search: adoption.Search && !refill, Refill: refill}
 	if !adoption.Seen.Missing {
 		out.Before = markToProto(adoption.Seen)
@@ -208,6 +211,7 @@ func (g *Collector) takeOwnership(ctx context.Context, adoption owner.Adoption, 
 	}
 	out.After = markToProto(newMark)
 	if g.owner.storeIdentity != nil {
+		g.owner.storeIdentity.AcceptCopy()
 		if err := g.owner.storeIdentity.Look(ctx); err != nil {
 			g.log.Info("took ownership of the store, but it is not responding now", "error", err)
 		}

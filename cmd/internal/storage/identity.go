@@ -17,6 +17,7 @@ import (
 	"github.com/pontoon-registry/pontoon/cluster/owner"
 	"github.com/pontoon-registry/pontoon/cluster/replica"
 	"github.com/pontoon-registry/pontoon/cluster/transport"
+	"github.com/pontoon-registry/pontoon/cmd/internal/recovery/outdated"
 	"github.com/pontoon-registry/pontoon/meta"
 	clusterv1 "github.com/pontoon-registry/pontoon/proto/pontoon/cluster/v1"
 )
@@ -42,6 +43,11 @@ func (m *Member) newStoreIdentity(mark *owner.HeldMark) *owner.Watch {
 		Removed: func(ctx context.Context) (string, error) {
 			primary := s.Primary()
 			return replica.ExplainRemoved(ctx, n, primary.driverObjects, primary.Location)
+		},
+		LastWrite: func(ctx context.Context) (string, uint64, error) {
+			heads, err := outdated.ReadProgress(ctx, n.ClusterID(), s.Primary().Archive)
+			place, index := heads.LastWrite()
+			return place, index, err
 		},
 		Misplaced: func(ctx context.Context) (bool, error) {
 			return !s.HasReplica(), s.Roles().checkNotExchanged(ctx, n.ClusterID())
@@ -98,7 +104,7 @@ func (r Roles) checkNotExchanged(ctx context.Context, clusterID string) error {
 // location is unavailable.
 func (s *Store) ownerStore() owner.Store {
 	adapter := owner.Store{
-		Blobs: s.Blobs, Objects: s.driverObjects, Markers: s.Objects, Place: s.Location, Ask: s.question, Hint: s.hint,
+		Blobs: s.Blobs, Keys: s.Keys, Objects: s.driverObjects, Markers: s.Objects, Place: s.Location, Ask: s.question, Hint: s.hint,
 		NoBucket: func(err error) bool { return errors.Is(err, s3.ErrNoBucket) },
 		Heard:    func(err error) { s.health.record(&s.health.reads, err) },
 		TryWrite: func(ctx context.Context) error { return s.health.probe(ctx) },

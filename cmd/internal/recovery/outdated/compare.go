@@ -109,8 +109,8 @@ func (g *Guard) compare(ctx context.Context, d depth, locations ...Location) err
 	return errors.Join(errs...)
 }
 
-// recordPause puts the pause into the replicated state, corrects its cause, or lets it expire because a revocation is missing
-// (OUTDATED-4). It does the last only once, so that a higher MaxAge serves pulls again. It records no pause that could not be ended.
+// recordPause puts the pause into the replicated state, corrects its cause, or adds that a revocation is missing (OUTDATED-4).
+// It records no pause that could not be ended.
 func (g *Guard) recordPause(ctx context.Context, s *state) error {
 	cause, since := s.findings.Pause, s.since
 	if cause == "" {
@@ -129,9 +129,6 @@ func (g *Guard) recordPause(ctx context.Context, s *state) error {
 		return nil
 	}
 	age := time.Since(cmp.Or(since, time.Now()))
-	if expires {
-		age = max(age, g.cfg.MaxAge)
-	}
 	if inCopiedStore {
 		cause += copySuffix
 	}

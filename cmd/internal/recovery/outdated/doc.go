@@ -14,6 +14,7 @@
 //   - OUTDATED-4: after [Config.MaxAge], it is unready and serves only the local socket. Restarts do not extend that time.
 //     That applies at once if a head of the cluster or of its successor shows a revocation that the cluster lacks, which needs
 //     command version 12. A revocation of its original pauses a cluster. That of another copy is reported with the conflict.
+//     With [Config.IgnoreRevocations], only the time applies.
 //   - OUTDATED-5: resuming starts a new incarnation, so it overwrites no newer backup.
 //   - OUTDATED-6: a recovered cluster is a guest until it takes ownership of the store. A guest writes no head or audit file,
 //     and backs up under [backup.GuestID], so a drill never pauses the original.

@@ -145,7 +145,7 @@ func (f *finding) addHeads(own ownHistory) (witnessed []string) {
 		f.owned = f.owned || h.Owned
 		b, diverged := own.compareHead(h, f.wasClean)
 		b.Activity, b.Until = activity, h.validUntil()
-		b.Revokes = own.lacksRevocation(h) && own.YieldsTo(h.History, h.Revoked)
+		b.Revokes = own.lacksRevocation(h) && own.YieldsTo(h.History, own.firstMissing(h))
 		if diverged {
 			f.Branches = append(f.Branches, b)
 		} else if own.isWitnessValid(h) {

@@ -36,7 +36,9 @@ type Config struct {
 	LogInStore bool
 	// MaxAge is how long an outdated cluster serves clients.
 	MaxAge time.Duration
-	Log    *slog.Logger
+	// IgnoreRevocations lets it serve for that time although it lacks a revocation.
+	IgnoreRevocations bool
+	Log               *slog.Logger
 }
 
 // Guard detects that the cluster is outdated, and holds back jobs and changes. It is a decorator of the ledger.
@@ -61,7 +63,7 @@ type state struct {
 	since time.Time
 	// lacksRevocation and inCopiedStore are true if the pause has the revocationSuffix and the copySuffix.
 	lacksRevocation, inCopiedStore bool
-	// expired is true once the pause has lasted for MaxAge. paused is meta.View.Paused, which includes the pause after a restore.
+	// expired is true while no clients are served. paused is meta.View.Paused, which includes the pause after a restore.
 	expired, paused bool
 	// begun is when the first comparison began. attempted is true once it has ended, and compared once any location has responded.
 	begun               time.Time
@@ -150,7 +152,9 @@ func (g *Guard) refresh(ctx context.Context) *state {
 			}
 			return nil
 		})
-		s.expired = !s.since.IsZero() && time.Since(s.since) >= g.cfg.MaxAge && !s.isCorrected()
+		tooOld := !s.since.IsZero() && time.Since(s.since) >= g.cfg.MaxAge
+		revoked := s.lacksRevocation && !g.cfg.IgnoreRevocations
+		s.expired = (tooOld || revoked) && !s.isCorrected()
 	})
 }
 

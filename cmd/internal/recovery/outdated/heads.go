@@ -37,6 +37,8 @@ type head struct {
 	Entry string `json:"entry,omitempty"`
 	// Revoked is the wall time of the last change that may have revoked access.
 	Revoked int64 `json:"revoked,omitempty"`
+	// FirstRevoked has the first such change of each timeline.
+	FirstRevoked []int64 `json:"first_revoked,omitempty"`
 	// Owned is true if the store's marker has ever named this incarnation.
 	Owned bool `json:"owned,omitempty"`
 	// Store is the name of the location to which the head was written. A copy of the location keeps it.
@@ -118,6 +120,27 @@ func ReadProgress(ctx context.Context, clusterID string, locations ...blobs.Arch
 		}
 	}
 	return p, err
+}
+
+// DescribeLaterChanges describes the changes that the heads show after the end of a state. It returns "" if there are none.
+func (p Progress) DescribeLaterChanges(state string, end backup.Position) string {
+	changed := backup.Position{Incarnation: p.Incarnation, Index: p.Changed.Index}
+	if p.Changed.Time <= end.WallTime || changed.Compare(end) <= 0 {
+		return ""
+	}
+	return fmt.Sprintf("%s ends at %s, but the cluster accepted changes until %s. Look for intact data directories, "+
+		"or for another backup location", state, succession.Moment{Index: end.Index, Time: end.WallTime}, p.Changed)
+}
+
+// LastWrite returns the location to which the newest head was written, and the head's index.
+func (p Progress) LastWrite() (location string, index uint64) {
+	var last head
+	for _, h := range p.heads {
+		if h.position().Compare(last.position()) > 0 {
+			last = h
+		}
+	}
+	return last.Store, last.Last.Index
 }
 
 // readHeads reads the heads that the previous comparison has not read.

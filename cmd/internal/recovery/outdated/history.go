@@ -31,8 +31,9 @@ type ownHistory struct {
 	log    backup.Entries
 	// paused is meta.View.Paused.
 	paused bool
-	// revoked is the value for head.Revoked.
-	revoked int64
+	// revoked and firstRevoked are the values for the head.
+	revoked      int64
+	firstRevoked []int64
 }
 
 func (g *Guard) readHistory(ctx context.Context, read meta.Read) (own ownHistory, err error) {
@@ -71,6 +72,9 @@ func historyOf(v *meta.View) (own ownHistory, err error) {
 		start := succession.Moment{Index: t.GetAfter(), Time: t.GetWallTime()}
 		timeline := succession.Timeline{Moment: start, Previous: t.GetAfterWallTime(), Changed: t.GetChangedIndex()}
 		own.Timelines = append(own.Timelines, timeline)
+		if first := t.GetFirstRevokedWallTime(); first != 0 {
+			own.firstRevoked = append(own.firstRevoked, first)
+		}
 	}
 	own.system, err = v.System()
 	return own, err

@@ -97,7 +97,7 @@ func (p *publisher) publishFinding(ctx context.Context, l Location, f finding, f
 		return nil
 	}
 	next := head{History: own.History, Incarnation: s.self.Incarnation, Life: s.self.Life, Owned: f.owned, Revoked: own.revoked}
-	next.Store, next.Witnessed, next.Written = l.Name, f.witnessed, time.Now()
+	next.Store, next.Witnessed, next.Written, next.FirstRevoked = l.Name, f.witnessed, time.Now(), own.firstRevoked
 	if !p.isDue(next, f, own.silence(), flush) {
 		p.prune(ctx, l, f, "")
 		return nil

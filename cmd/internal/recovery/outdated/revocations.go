@@ -36,6 +36,16 @@ func (o ownHistory) lacksRevocation(h head) bool {
 	return h.Revoked > o.revoked || o.DivergedBefore(h.History, h.Revoked)
 }
 
+// firstMissing returns the wall time of the first known revocation of a head after the histories diverged.
+func (o ownHistory) firstMissing(h head) int64 {
+	for _, wall := range h.FirstRevoked {
+		if !slices.Contains(o.firstRevoked, wall) && o.DivergedBefore(h.History, wall) {
+			return wall
+		}
+	}
+	return h.Revoked
+}
+
 // AwaitedRevocation is like MissingRevocation, for the state of a standby. It ignores the revocations of clones.
 func (p Progress) AwaitedRevocation(v *meta.View) (int64, error) {
 	own, err := historyOf(v)
@@ -103,6 +113,6 @@ func (fs *findings) describeRevocation() string {
 	if last == 0 {
 		return ""
 	}
-	return ". It lacks the other's change of access at " + time.Unix(0, last).UTC().Format(time.RFC3339) +
-		", so revoked credentials work here until you repeat that change"
+	return ". It lacks the other's changes of access since they diverged, the last at " + time.Unix(0, last).UTC().Format(time.RFC3339) +
+		", so revoked credentials work here until you repeat all of them"
 }

@@ -1,6 +1,7 @@
 package outdated
 
 import (
+	"encoding/json"
 	"strings"
 	"testing"
 
@@ -75,6 +76,19 @@ func TestAStandbyAwaitsNoRevocationOfAClone(t *testing.T) {
 		own := ownHistory{History: running(c.index), system: &metav1.System{ClusterId: "own", Incarnation: 1}}
 		if got := own.awaitedRevocation(c.heads); got != c.want {
 			t.Errorf("%s: got %d, expected %d", name, got, c.want)
+		}
+	}
+}
+
+func TestALaterRevocationDoesNotHideOneFromBeforeTheClone(t *testing.T) {
+	for first, pauses := range map[string]bool{"[400, 650]": true, "[400, 820]": false} {
+		system := &metav1.System{ClusterId: "own", Incarnation: 1}
+		own := ownHistory{History: forkedHistory(800), system: system, log: textLog("........c"), revoked: 400}
+		other := head{History: forkedHistory(600), Incarnation: 1, Revoked: 850, cluster: "own"}
+		signtest.Must(t, json.Unmarshal([]byte(`{"first_revoked": `+first+`}`), &other))
+		f := evaluate(Location{}, records{marker: owner.OwnershipOf(system), heads: map[string]head{"h": other}}, own, finding{}, false)
+		if pause := newFindings(succession.Cluster{}, []finding{f}).Pause; (pause != "") != pauses {
+			t.Errorf("%s: got the pause %q", first, pause)
 		}
 	}
 }

@@ -136,9 +136,12 @@ func (g *Guard) problem(ctx context.Context) error {
 		return health.Advise(health.Identify(err, jobs.Outdated, jobs.Cluster),
 			"its own store is configured again, and has no newer state: run `pontoon cluster resume`")
 	case s.cause != "":
-		err := fmt.Errorf("the cluster is outdated and paused, because %s. It rejects pushes, and deletes, sends and backs up nothing. "+
-			"From %s it serves no clients (after standby.maxage, or at once if it lacks a revocation)",
-			s.cause, s.since.Add(g.cfg.MaxAge).UTC().Format(time.RFC3339))
+		serving := "From " + s.since.Add(g.cfg.MaxAge).UTC().Format(time.RFC3339) + " it serves no clients (standby.maxage)"
+		if s.lacksRevocation {
+			serving += ". It lacks a revocation, so until then it serves clients only with standby.ignorerevocations"
+		}
+		err := fmt.Errorf("the cluster is outdated and paused, because %s. It rejects pushes, and deletes, sends and backs up nothing. %s",
+			s.cause, serving)
 		return health.Advise(health.Identify(err, jobs.Outdated, jobs.Cluster), s.pauseAdvice())
 	case s.findings.Problem != "":
 		id, problem := jobs.Recovered, s.findings.Problem

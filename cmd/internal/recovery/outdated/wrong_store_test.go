@@ -78,7 +78,8 @@ func TestOnlyAPauseByACopiedStoreEndsWithoutALoss(t *testing.T) {
 				locations = append(locations, open(s))
 			}
 			g = New(t.Context(), Config{
-				Node: node, Ledger: node, MaxAge: time.Hour, Log: slog.New(slog.DiscardHandler), Locations: func() []Location { return locations },
+				Node: node, Ledger: node, MaxAge: 365 * 24 * time.Hour, Log: slog.New(slog.DiscardHandler),
+				Locations: func() []Location { return locations },
 			})
 			g.compareAtStart(t.Context())
 		}

@@ -1788,9 +1788,11 @@ type Timeline struct {
 	// The wall time of the entry at after.
 	AfterWallTime int64 `protobuf:"varint,3,opt,name=after_wall_time,json=afterWallTime,proto3" json:"after_wall_time,omitempty"`
 	// The last client change before the timeline.
-	ChangedIndex  uint64 `protobuf:"varint,4,opt,name=changed_index,json=changedIndex,proto3" json:"changed_index,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	ChangedIndex uint64 `protobuf:"varint,4,opt,name=changed_index,json=changedIndex,proto3" json:"changed_index,omitempty"`
+	// Clock.revoked_wall_time after the timeline's first revocation, or 0. It does not identify the timeline.
+	FirstRevokedWallTime int64 `protobuf:"varint,5,opt,name=first_revoked_wall_time,json=firstRevokedWallTime,proto3" json:"first_revoked_wall_time,omitempty"`
+	unknownFields        protoimpl.UnknownFields
+	sizeCache            protoimpl.SizeCache
 }
 
 func (x *Timeline) Reset() {
@@ -1847,6 +1849,13 @@ func (x *Timeline) GetAfterWallTime() int64 {
 func (x *Timeline) GetChangedIndex() uint64 {
 	if x != nil {
 		return x.ChangedIndex
+	}
+	return 0
+}
+
+func (x *Timeline) GetFirstRevokedWallTime() int64 {
+	if x != nil {
+		return x.FirstRevokedWallTime
 	}
 	return 0
 }
@@ -5635,12 +5644,13 @@ const file_pontoon_meta_v1_state_proto_rawDesc = "" +
 	"\x11changed_wall_time\x18\x06 \x01(\x03R\x0fchangedWallTime\x12*\n" +
 	"\x11revoked_wall_time\x18\a \x01(\x03R\x0frevokedWallTime\"D\n" +
 	"\tTimelines\x127\n" +
-	"\ttimelines\x18\x01 \x03(\v2\x19.pontoon.meta.v1.TimelineR\ttimelines\"\x8a\x01\n" +
+	"\ttimelines\x18\x01 \x03(\v2\x19.pontoon.meta.v1.TimelineR\ttimelines\"\xc1\x01\n" +
 	"\bTimeline\x12\x14\n" +
 	"\x05after\x18\x01 \x01(\x04R\x05after\x12\x1b\n" +
 	"\twall_time\x18\x02 \x01(\x03R\bwallTime\x12&\n" +
 	"\x0fafter_wall_time\x18\x03 \x01(\x03R\rafterWallTime\x12#\n" +
-	"\rchanged_index\x18\x04 \x01(\x04R\fchangedIndex\"\xfb\x02\n" +
+	"\rchanged_index\x18\x04 \x01(\x04R\fchangedIndex\x125\n" +
+	"\x17first_revoked_wall_time\x18\x05 \x01(\x03R\x14firstRevokedWallTime\"\xfb\x02\n" +
 	"\n" +
 	"Repository\x120\n" +
 	"\acreated\x18\x01 \x01(\v2\x16.pontoon.meta.v1.StampR\acreated\x123\n" +

@@ -1,0 +1,92 @@
+package owner
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/pontoon-registry/pontoon/meta"
+)
+
+// AcceptCopy makes later checks accept the store even if it is a copy.
+func (w *Watch) AcceptCopy() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.accepted = w.store.Load().Place
+}
+
+// checkCopy examines a store that has the cluster's marker. If the cluster last wrote to it under another name, it is the same
+// store, a moved one or a copy. Only a copy is rejected: another node still uses the original, or it lacks later layers.
+func (w *Watch) checkCopy(ctx context.Context, local Sight, layers []Layer) (result checkResult, err error) {
+	if w.cluster.LastWrite == nil || w.accepted == local.store {
+		return result, nil
+	}
+	listCtx, cancel := context.WithTimeout(ctx, firstCheckTimeout-followTimeout)
+	defer cancel()
+	original, index, err := w.cluster.LastWrite(listCtx)
+	if err != nil && w.Problem() == "" {
+		return result, nil // Pulls must not depend on a listing. The next check repeats it.
+	}
+	if original != "" && original != local.store {
+		result, err = w.compareWithOriginal(ctx, local, original, index, layers)
+	}
+	if err == nil && result.problem == "" {
+		w.accepted = local.store
+	}
+	return result, err
+}
+
+func (w *Watch) compareWithOriginal(ctx context.Context, local Sight, original string, index uint64, layers []Layer) (checkResult, error) {
+	problem := fmt.Sprintf("%s is a copy of %s, ", local.store, original)
+	silent := false
+	for _, o := range w.askForTestObject(ctx) {
+		switch {
+		case o.store != original || o.owner != local.owner:
+			silent = silent || o.Silent
+		case slices.Contains(o.sizes, -1):
+			return checkResult{problem: problem + "which node " + o.Node + " uses: configure the same store on all nodes"}, nil
+		default:
+			return checkResult{}, nil
+		}
+	}
+	wasInUse := strings.HasPrefix(w.Problem(), problem) && !w.Alone()
+	if silent && (wasInUse || time.Since(w.began) < peerGracePeriod) {
+		return checkResult{}, errors.New("waiting for the other members to report whether they use " + original)
+	}
+	var later []Layer
+	err := w.cluster.Expected(ctx, func(v *meta.View, store string) error {
+		digests, err := pushedDigests(v, v.Index()-min(index, v.Index()), rollbackEvents)
+		if err == nil {
+			later, err = findLayers(v, store, digests, sampleLayers)
+		}
+		return err
+	})
+	if err != nil {
+		return checkResult{}, err
+	}
+	complete, err := HasLayers(ctx, w.store.Load().Blobs, append(later, layers[:min(1, len(layers))]...))
+	if err != nil || complete {
+		return checkResult{}, err
+	}
+	problem += "and lacks later layers: correct storage, or complete the copy."
+	return checkResult{problem: problem + newStoreAdvice, alone: true}, nil
+}
+
+// askForTestObject returns the other members' observations of a new object in this node's store, or none if it cannot be written.
+func (w *Watch) askForTestObject(ctx context.Context) []Sight {
+	store, key := w.store.Load(), "probe/copy/"+strings.ToLower(rand.Text())
+	if w.cluster.Writers == nil || store.Keys.PutKey(ctx, key, 1, strings.NewReader("1")) != nil {
+		return nil
+	}
+	others := w.cluster.Others(ctx, []string{key})
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), checkTimeout)
+	defer cancel()
+	if err := store.Blobs.Delete(ctx, key); err != nil {
+		w.log.Debug("a test object was not deleted", "key", key, "error", err)
+	}
+	return others
+}

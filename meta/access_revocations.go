@@ -1,0 +1,93 @@
+package meta
+
+import (
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/pontoon-registry/pontoon/meta/policy"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+// A revocation ends a credential or a permission, or denies pulls. A site that lacks one stops serving, so a grant must not count.
+// Neither do tag protections and policies for pushes, because such a site accepts no pushes.
+
+// isRevocation reports whether every event with this action is a revocation.
+func isRevocation(action metav1.Action) bool {
+	switch action {
+	case metav1.Action_ACTION_REVOKE_SECRET, metav1.Action_ACTION_DISABLE_SUBJECT, metav1.Action_ACTION_DELETE_USER,
+		metav1.Action_ACTION_RESET_PASSWORD, metav1.Action_ACTION_ENROLL_TOTP, metav1.Action_ACTION_RENEW_RECOVERY_CODES,
+		metav1.Action_ACTION_SUSPEND_ACCOUNT, metav1.Action_ACTION_FORGET_ACCOUNT, metav1.Action_ACTION_MOVE_USER,
+		metav1.Action_ACTION_DELETE_PROJECT, metav1.Action_ACTION_REVOKE_SIGNATURES, metav1.Action_ACTION_REVOKE_JOIN_TOKEN:
+		return true
+	}
+	return false
+}
+
+// noteRevocation marks the command as a revocation if revokes is true.
+func (t *change) noteRevocation(revokes bool) { t.revokesAccess = t.revokesAccess || revokes }
+
+// narrowsAccess reports whether next may deny a login or a permission that old allows.
+func narrowsAccess(old, next *metav1.Policy) bool {
+	return narrowsRules(old.GetRules(), next.GetRules()) ||
+		anyByName(old.GetRobots(), next.GetRobots(), narrowsRobot) ||
+		anyByName(old.GetGroups(), next.GetGroups(), func(a, b *metav1.Group) bool { return dropsAny(a.GetMembers(), b.GetMembers()) })
+}
+
+// narrowsRules compares by principal, because a project member with a higher role moves to another rule.
+func narrowsRules(old, next []*metav1.Rule) bool {
+	byPrincipal := map[string][]*metav1.Rule{}
+	for _, rule := range next {
+		for _, principal := range rule.GetWho() {
+			byPrincipal[principal] = append(byPrincipal[principal], rule)
+		}
+	}
+	return anyByName(old, next, func(rule, sameName *metav1.Rule) bool {
+		includes := func(other *metav1.Rule) bool { return includesRule(other, rule) }
+		loses := func(principal string) bool { return !slices.ContainsFunc(byPrincipal[principal], includes) }
+		return !proto.Equal(rule, sameName) && slices.ContainsFunc(rule.GetWho(), loses)
+	})
+}
+
+func includesRule(wide, rule *metav1.Rule) bool {
+	isOutside := func(pattern string) bool { return !policy.Covers(wide.GetRepositories(), pattern) }
+	return policy.RoleIncludes(wide.GetRole(), rule.GetRole()) && !narrowsFilter(rule.GetTags(), wide.GetTags()) &&
+		!slices.ContainsFunc(rule.GetRepositories(), isOutside)
+}
+
+func narrowsRobot(old, next *metav1.Robot) bool {
+	if next == nil || next.GetRetired() {
+		return !old.GetRetired()
+	}
+	return narrowsFilter(old.GetFrom(), next.GetFrom()) || slices.ContainsFunc(old.GetTrust(), func(trust *metav1.Trust) bool {
+		return !slices.ContainsFunc(next.GetTrust(), func(other *metav1.Trust) bool { return proto.Equal(trust, other) })
+	})
+}
+
+// narrowsPulls reports whether next has a rule that denies pulls, and that rule is new or changed, or has a changed signer.
+func narrowsPulls(old, next *metav1.VerdictPolicy) bool {
+	isChanged := func(signer string) bool { return !proto.Equal(signerNamed(old, signer), signerNamed(next, signer)) }
+	requirement := func(r, before *metav1.Requirement) bool {
+		return r.GetRefusePulls() && (!proto.Equal(r, before) || slices.ContainsFunc(r.GetSigners(), isChanged))
+	}
+	gate := func(g, before *metav1.Gate) bool { return g.GetRefusePulls() && !proto.Equal(g, before) }
+	return anyByName(next.GetRequirements(), old.GetRequirements(), requirement) || anyByName(next.GetGates(), old.GetGates(), gate)
+}
+
+// anyByName reports whether test is true for an entry and the entry of others with the same name, which may be nil.
+func anyByName[T interface{ GetName() string }](entries, others []T, test func(entry, other T) bool) bool {
+	byName := make(map[string]T, len(others))
+	for _, other := range others {
+		byName[other.GetName()] = other
+	}
+	return slices.ContainsFunc(entries, func(entry T) bool { return test(entry, byName[entry.GetName()]) })
+}
+
+// narrowsFilter compares two lists that allow everything if they are empty.
+func narrowsFilter(old, next []string) bool {
+	return len(next) > 0 && (len(old) == 0 || dropsAny(old, next))
+}
+
+func dropsAny(old, next []string) bool {
+	return !slices.Equal(old, next) && slices.ContainsFunc(old, func(s string) bool { return !slices.Contains(next, s) })
+}
