@@ -16,7 +16,7 @@ const (
 	rangeAccount       byte = 0x38 // name subject -> Account
 	rangeJob           byte = 0x39 // name subject, name id -> Secret
 	rangeTokenExchange byte = 0x3a // u64 expiry, SHA-256 of ID token -> Trade
-	rangeExternalID    byte = 0x3b // name source, SHA-256 of id, name subject -> nothing; see also movedIDKey and htpasswdUserKey
+	rangeExternalID    byte = 0x3b // name source, SHA-256 of id, name subject -> nothing; a source with a space holds other rows
 	rangeFailedBinds   byte = 0x3c // SHA-256 of an LDAP entry's id -> FailedBinds
 )
 
@@ -191,7 +191,7 @@ func IsSameUser(old, next *metav1.Account) bool {
 // depends, because its admins choose the names. An OIDC issuer may not, because users may be able to choose their own.
 func (t accounts) takeName(subject string, old, next *metav1.Account) error {
 	withinLDAP := old.GetSource() == policy.SourceLDAP && next.GetSource() == policy.SourceLDAP
-	switch moved := t.tx.access().movedTo(next); {
+	switch moved := t.tx.access().MovedTo(next); {
 	case moved != "":
 		return unauthenticated("this login by %s has ended, because an admin has moved its user to %s: "+
 			"use that user's login, or ask an admin to run `pontoon user move`", next.GetSource(), moved)

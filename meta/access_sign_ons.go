@@ -1,6 +1,7 @@
 package meta
 
 import (
+	"cmp"
 	"fmt"
 
 	"github.com/pontoon-registry/pontoon/meta/policy"
@@ -16,10 +17,10 @@ const signOnWarnDays, signOnStopDays = 30, 60
 const SignOnAdvice = "have the user log in, let a robot apply these objects, or run `pontoon user disable NAME` if the user has left"
 
 // LastSignOn returns the wall time of an OIDC user's last login, and the time at which all logins end. A login to the console
-// counts as ended at once. It leaves a store error to View.Err.
+// counts as ended at once. Without any login, the account's creation counts. It leaves a store error to View.Err.
 func (a Access) LastSignOn(subject string) (last, end int64) {
 	account := a.Account(subject)
-	last = max(account.GetChanged().GetWallTime(), account.GetLastUsed())
+	last = cmp.Or(account.GetLastUsed(), account.GetCreated().GetWallTime())
 	_ = a.EachSecret(subject, func(s SecretItem) bool { // the error is kept in rows.err
 		if s.GetTraded() {
 			last, end = max(last, s.GetCreated().GetWallTime()), max(end, s.GetExpires())
@@ -27,6 +28,11 @@ func (a Access) LastSignOn(subject string) (last, end int64) {
 		return true
 	})
 	return last, max(last, end)
+}
+
+// SignOnExpired reports whether a creator is an OIDC user whose logins have all ended at the wall time now.
+func (a Access) SignOnExpired(creator *metav1.WebhookMaker, now int64) bool {
+	return a.signOnEnded(creator, 0, now)
 }
 
 // signOnEnded reports whether a creator is an OIDC user whose last login ended more than some days before the wall time now.

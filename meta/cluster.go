@@ -132,6 +132,7 @@ func (t cluster) openTerm(c *metav1.OpenTerm) (*metav1.Result, error) {
 	}
 	row := proto.CloneOf(t.tx.system)
 	row.Term, row.Leader, row.Settings = c.GetTerm(), c.GetNodeId(), proto.CloneOf(s)
+	t.recordIssuers(s)
 	if t.inheritsSafeguards() {
 		inheritSafeguards(row.GetSettings(), t.tx.system)
 	}

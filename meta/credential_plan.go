@@ -215,7 +215,7 @@ func (a Access) accountObstacle(subject string, old *metav1.Credential, given *m
 	case holder == subject:
 	case holder != "" || a.Account(subject) != nil || a.r.user(subject) != nil || a.RenamedTo(subject) != "" || a.hasHtpasswdRoles(subject):
 		return subject + " belongs to another user, and an import never takes over an account"
-	case a.movedTo(given) != "":
+	case a.MovedTo(given) != "":
 		return subject + " was moved to another login in this registry"
 	case old != nil:
 		return subject + " was deleted in this registry"
@@ -231,7 +231,7 @@ func (a Access) AcceptsPlaceholder(note *metav1.NoteAccount) bool {
 		return false
 	}
 	holder, _ := a.Holder(note.GetAccount()) // the error is kept in rows.err
-	isNewID := holder == "" && a.movedTo(note.GetAccount()) == ""
+	isNewID := holder == "" && a.MovedTo(note.GetAccount()) == ""
 	hadUser := a.r.user(subject) != nil || len(a.r.namePeriods(subject)) > 0 || a.hasHtpasswdRoles(subject)
 	return isNewID && a.Account(subject) == nil && !hadUser
 }

@@ -2,6 +2,8 @@ package meta
 
 import (
 	"cmp"
+	"fmt"
+	"slices"
 	"strings"
 
 	"google.golang.org/protobuf/proto"
@@ -79,13 +81,27 @@ func (a Access) Automation(kind metav1.ObjectKind, name string) (_ Automation, o
 func (x Automation) Paused() bool { return x.mirror.GetPaused() }
 
 // CheckCreator returns an error if a mirror or webhook cannot run with its creator's current permissions. It ignores pauses, and
-// does not know the htpasswd file.
+// leaves the node's configuration to CheckCreatorLogin.
 func (a Access) CheckCreator(x Automation) error {
 	if x.mirror != nil {
 		return a.checkMirrorCreator(x.mirror)
 	}
 	_, err := a.creatorRights(x.Creator, x.Repositories)
 	return err
+}
+
+// CheckCreatorLogin returns an error if a node's configuration has no login for the user who created a mirror or webhook. hasUser
+// knows the local and htpasswd users. sources returns the identity providers; if it is nil, all are accepted.
+func CheckCreatorLogin(creator *metav1.WebhookMaker, hasUser func(name string) bool, sources func() []string) error {
+	name, isUser := strings.CutPrefix(creator.GetSubject(), policy.KindUser)
+	switch source := creator.GetSource(); {
+	case !isUser:
+	case source == "" && !hasUser(name):
+		return fmt.Errorf("the htpasswd file lacks %s", name)
+	case source != "" && sources != nil && !slices.Contains(sources(), source):
+		return fmt.Errorf("%s logged in through %s, which is not in the configuration", name, source)
+	}
+	return nil
 }
 
 // offboards reports whether ChangeObjects may contain a command in addition to those that change settings.

@@ -1,6 +1,9 @@
 package meta
 
 import (
+	"cmp"
+	"crypto/sha256"
+	"maps"
 	"slices"
 	"strings"
 
@@ -11,10 +14,20 @@ import (
 // Users of an htpasswd file have no account. Since version 12, each node instead records the line of a user who has roles or
 // personal tokens. The record outlasts the line, and is deleted when the period of the name ends.
 
+// UnknownLine is recorded for a user who left the file before version 12. No line has this fingerprint.
+const UnknownLine = "unknown"
+
+const htpasswdRecords = "htpasswd file"
+
+// removedLineKey returns the key of a SecretName with the line of a user who had roles when a node recorded the removal.
+func removedLineKey(subject string) []byte {
+	return addName(nameKey(nil, rangeExternalID, "removed line"), subject)
+}
+
 // htpasswdUserKey returns the prefix of a user's records. Each adds a node's name, and holds a SecretName with the line's
 // fingerprint. No source has a space.
 func htpasswdUserKey(subject string) []byte {
-	return externalIDKey(&metav1.Account{Source: "htpasswd file", Id: subject})
+	return externalIDKey(&metav1.Account{Source: htpasswdRecords, Id: subject})
 }
 
 // HtpasswdLine returns the fingerprint of the line that a node has recorded for a user. It returns "" if the node has recorded none,
@@ -26,17 +39,60 @@ func (a Access) HtpasswdLine(subject, node string) string {
 // HtpasswdRecorded reports whether any node has recorded a user's line or its removal. It leaves a store error to View.Err.
 func (a Access) HtpasswdRecorded(subject string) bool { return a.r.hasPrefix(htpasswdUserKey(subject)) }
 
-// EarlierTokenUsers returns the users without an identity provider who have a personal token that may be from before version 12.
-func (v *View) EarlierTokenUsers() (subjects []string, err error) {
-	err = v.Access().EachSecret("", func(s SecretItem) bool {
+// EachHtpasswdLine calls fn with the HtpasswdLine of each record. It leaves a store error to View.Err.
+func (a Access) EachHtpasswdLine(fn func(subject, node, line string)) {
+	prefix := nameKey(nil, rangeExternalID, htpasswdRecords)
+	a.r.scan(prefix, nil, func(k, value []byte) bool {
+		node, _ := cutName(k[len(prefix)+sha256.Size:])
+		row := &metav1.SecretName{}
+		ok := a.r.decode(k, value, row)
+		fn(row.GetSubject(), node, row.GetId())
+		return ok
+	})
+}
+
+// UnrecordedHtpasswdUsers returns the last lines of the users whose removal none of the members would notice. Either only former
+// members have recorded them, or they have no record and a personal token from before version 12. The line is then empty.
+func (v *View) UnrecordedHtpasswdUsers(members []string) (map[string]string, error) {
+	access, lines, recorded := v.Access(), map[string]string{}, map[string]bool{}
+	_ = access.EachSecret("", func(s SecretItem) bool { // the error is kept in rows.err
 		isToken := strings.HasPrefix(s.Subject, policy.KindUser) && !s.Password() && s.GetSource() == ""
 		isEarlier := v.system.GetVersion() < version12 || s.GetCreated().GetIndex() <= v.system.GetUpgradeIndex()
-		if isToken && isEarlier && !s.Ended(v.WallTime()) {
-			subjects = append(subjects, s.Subject)
+		if isToken && isEarlier && !s.Ended(v.WallTime()) && s.GetRemovedLine() == "" {
+			lines[s.Subject] = ""
 		}
 		return true
 	})
-	return slices.Compact(subjects), err
+	access.EachHtpasswdLine(func(subject, node, line string) {
+		if slices.Contains(members, node) {
+			recorded[subject] = true
+		} else if line != "" {
+			lines[subject] = line
+		}
+	})
+	maps.DeleteFunc(lines, func(subject, _ string) bool { return recorded[subject] || access.IgnoresHtpasswd(subject) })
+	return lines, v.err
+}
+
+// RemovedLine returns the removed line for which a name and its roles are reserved, or "". It leaves a store error to View.Err.
+func (a Access) RemovedLine(subject string) string {
+	if row := lookup[metav1.SecretName](a.r, removedLineKey(subject)); row != nil && a.rules.Names(subject) {
+		return row.GetId()
+	}
+	return ""
+}
+
+// RejectsLine reports whether a line of a node's file has a name that is reserved for an account or for a removed line. A line that
+// has replaced an account before version 12 stays valid. It leaves a store error to View.Err.
+func (a Access) RejectsLine(subject, node, line string) bool {
+	if line == "" || a.system.GetVersion() < version12 || a.IgnoresHtpasswd(subject) {
+		return false
+	}
+	if a.Account(subject) != nil {
+		return a.HtpasswdLine(subject, node) == "" && !a.r.has(secretKey(nil, subject, line))
+	}
+	removed := a.RemovedLine(subject)
+	return removed != "" && line != removed && line != a.HtpasswdLine(subject, node)
 }
 
 // hasHtpasswdRoles reports whether the roles of a name belong to a present or former user of an htpasswd file.
@@ -44,15 +100,23 @@ func (a Access) hasHtpasswdRoles(subject string) bool {
 	return a.rules.Names(subject) && a.HtpasswdRecorded(subject)
 }
 
-// noteHtpasswdUser records a user's line or its removal. A removal ties the personal tokens to the line, until the same node has
-// that line again.
+// noteHtpasswdUser records a user's line or its removal. A removal ties the personal tokens and the roles to the line, until the same
+// node has that line again.
 func (t accounts) noteHtpasswdUser(c *metav1.NotePassword) {
 	subject, node := c.GetSubject(), t.tx.env.GetNodeId()
 	row := &metav1.SecretName{Subject: subject}
 	if !c.GetRemoved() {
 		row.Id = c.GetId()
 	}
-	t.tx.put(addName(htpasswdUserKey(subject), node), row)
+	key, access := addName(htpasswdUserKey(subject), node), t.tx.access()
+	returns := !c.GetRemoved() && t.tx.has(key) && access.HtpasswdLine(subject, node) == ""
+	switch {
+	case returns, !t.tx.rules.Names(subject):
+		t.releaseRemovedLine(subject)
+	case c.GetRemoved() && c.GetId() != UnknownLine:
+		t.tx.put(removedLineKey(subject), &metav1.SecretName{Id: cmp.Or(access.RemovedLine(subject), c.GetId())})
+	}
+	t.tx.put(key, row)
 	for _, s := range t.secretsOf(subject) {
 		switch {
 		case c.GetRemoved() && !s.Password() && s.GetSource() == "" && s.GetRemovedLine() == "":
@@ -66,8 +130,16 @@ func (t accounts) noteHtpasswdUser(c *metav1.NotePassword) {
 	}
 }
 
+// releaseRemovedLine lets any line of a name have its roles.
+func (t accounts) releaseRemovedLine(subject string) {
+	if key := removedLineKey(subject); t.tx.has(key) {
+		t.tx.del(key)
+	}
+}
+
 // forgetHtpasswdUser deletes the records of a user.
 func (t accounts) forgetHtpasswdUser(subject string) {
+	t.releaseRemovedLine(subject)
 	var keys [][]byte
 	t.tx.scan(htpasswdUserKey(subject), nil, func(k, _ []byte) bool {
 		keys = append(keys, slices.Clone(k))

@@ -91,7 +91,11 @@ func (t accounts) checkMove(m *metav1.UserMove) error {
 func (t accounts) moveLogin(m *metav1.UserMove) error {
 	from, to, given := m.GetSubject(), m.GetNewSubject(), m.GetAccount()
 	local := proto.CloneOf(t.tx.access().User(from))
+	var signOnEnd int64 // a move must not count as a login
 	if account := t.tx.account(from); account != nil {
+		if account.GetSource() != policy.SourceLDAP {
+			_, signOnEnd = t.tx.access().LastSignOn(from)
+		}
 		if from != to && SameAccount(account, given) {
 			credentials(t).followRename(from, to)
 		}
@@ -115,6 +119,7 @@ func (t accounts) moveLogin(m *metav1.UserMove) error {
 	}
 	row := &metav1.Account{Source: given.GetSource(), Id: given.GetId(), Groups: given.GetGroups(), Placeholder: given.GetPlaceholder()}
 	row.Absent, row.Created, row.Changed = given.GetAbsent(), t.tx.stamp(), t.tx.stamp()
+	row.LastUsed = min(signOnEnd, t.tx.wall)
 	t.tx.put(nameKey(nil, rangeAccount, to), row)
 	return t.claimID(to, given)
 }
@@ -124,9 +129,9 @@ func movedIDKey(a *metav1.Account) []byte {
 	return externalIDKey(&metav1.Account{Source: "moved " + a.GetSource(), Id: a.GetId()})
 }
 
-// movedTo returns the user who had an account's ID until a move, or "" if the ID may log in. Deleting that user frees the ID, unless
+// MovedTo returns the user who had an account's ID until a move, or "" if the ID may log in. Deleting that user frees the ID, unless
 // the name is disabled. A later entry can have the same DN, so freeing the former name frees such an ID too.
-func (a Access) movedTo(account *metav1.Account) string {
+func (a Access) MovedTo(account *metav1.Account) string {
 	move := &metav1.Stamp{}
 	if holder, _ := a.Holder(account); holder != "" || !a.r.read(movedIDKey(account), move) { // the error is kept in rows.err
 		return ""

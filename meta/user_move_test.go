@@ -87,3 +87,23 @@ func TestBulkMoveDoesNotScanTheObjectsForEachUser(t *testing.T) {
 		t.Errorf("each webhook was read %d times for %d users", each, users)
 	}
 }
+
+func TestConfirmationAndMoveAreNoSignOn(t *testing.T) {
+	s := newDirectoryStory(t)
+	s.accept("%s\n%s", oidcLogin("eve", "1"), `set_project_member {project: "a" subject: "user:eve" role: "admin"}`)
+	s.as("eve", createHook)
+	s.as("eve", createMirror)
+	s.clock += 200 * 24 * hour
+	for _, line := range []string{
+		`confirm_accounts {accounts {subject: "user:eve" account {source: "corp"}}}`,
+		`move_users {moves {subject: "user:eve" new_subject: "user:eva" account {source: "other"}}}`,
+	} {
+		s.accept("%s", line)
+		v := s.view()
+		if all, _ := v.Automations(""); v.Access().CheckCreator(all[0]) == nil {
+			t.Errorf("the mirror runs again after %s", line)
+		}
+	}
+	s.accept(`note_uses {secrets {subject: "user:eva"}}`)
+	s.wantCreator("user:eva")
+}

@@ -222,9 +222,12 @@ func (t accounts) confirmAccounts(c *metav1.ConfirmAccounts) (*metav1.Result, er
 		return nil, err
 	}
 	for _, note := range c.GetAccounts() {
-		if err := t.confirmAccount(note); err != nil {
+		if policy.KindLogin+note.GetAccount().GetSource() == policy.Htpasswd && t.tx.access().RemovedLine(note.GetSubject()) != "" {
+			t.releaseRemovedLine(note.GetSubject())
+		} else if err := t.confirmAccount(note); err != nil {
 			return nil, err
 		}
+		t.tx.event(&metav1.Event{Action: metav1.Action_ACTION_CONFIRM_ACCOUNT, Subject: note.GetSubject()})
 	}
 	return nil, nil
 }
@@ -245,7 +248,6 @@ func (t accounts) confirmAccount(c *metav1.NoteAccount) error {
 	row.Id, row.Groups, row.Changed = given.GetId(), given.GetGroups(), t.tx.stamp()
 	row.Absent, row.Expired = false, false
 	t.tx.put(nameKey(nil, rangeAccount, subject), row)
-	t.tx.event(&metav1.Event{Action: metav1.Action_ACTION_CONFIRM_ACCOUNT, Subject: subject})
 	return nil
 }
 

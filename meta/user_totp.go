@@ -56,9 +56,14 @@ func (t localUsers) removeTOTP(subject string, row *metav1.User, keepSession str
 
 // CheckCodeLimit returns KIND_QUOTA if a second factor accepts no code at a wall time, because too many were wrong.
 func CheckCodeLimit(totp *metav1.Totp, at int64) error {
+	return checkCodeLimit(totp, at, NewestVersion)
+}
+
+func checkCodeLimit(totp *metav1.Totp, at int64, version uint32) error {
 	switch wait := totp.GetLockedUntil() - at; {
 	case totp.GetFailures() >= maxCodeFailures:
 		return Refuse(metav1.Kind_KIND_QUOTA, metav1.Noun_NOUN_SECRET, "too many wrong codes: ask an admin to reset your password")
+	case wait > 2*maxCodeDelay && version >= version12: // the clock was ahead at the last failure
 	case wait > 0:
 		return Refuse(metav1.Kind_KIND_QUOTA, metav1.Noun_NOUN_SECRET, "too many wrong codes: try again in %d s", (wait+second-1)/second)
 	}
@@ -76,7 +81,7 @@ func (t localUsers) useCode(c *metav1.UseCode) (*metav1.Result, error) {
 	if totp == nil {
 		return nil, noSecondFactor(subject)
 	}
-	if err := CheckCodeLimit(totp, t.tx.wall); err != nil {
+	if err := checkCodeLimit(totp, t.tx.wall, t.tx.system.GetVersion()); err != nil {
 		return nil, err
 	}
 	recovery := slices.IndexFunc(totp.GetRecoverySha256(), func(sum []byte) bool { return bytes.Equal(sum, c.GetRecoverySha256()) })

@@ -5,6 +5,7 @@ import (
 	"context"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/pontoon-registry/pontoon/meta"
 	"github.com/pontoon-registry/pontoon/meta/field"
@@ -112,13 +113,16 @@ func (p *objectPlan) prepareAndRun(changes []*objectChange, prepare func(*object
 const creatorField = "creator"
 
 // restartStopped plans an update for each mirror or webhook of the request that has stopped because its creator lost the required
-// permissions, so that it continues with the caller's. One that still works keeps its creator until its settings change.
-func (p *objectPlan) restartStopped(kind metav1.ObjectKind, mayRestart func(*objectChange) (bool, error)) error {
+// permissions, so that it continues with the caller's. One that still works keeps its creator until its settings change, except that a
+// robot replaces a creator whose single sign-on has expired. mayRestart is told whether that exception applies.
+func (p *objectPlan) restartStopped(kind metav1.ObjectKind, mayRestart func(c *objectChange, expired bool) (bool, error)) error {
 	for _, c := range p.inputOf(func(k metav1.ObjectKind) bool { return k == kind }) {
 		if c.stored == nil || !p.reader.scope(c.stored).changeableBy(p.view.rights) {
 			continue
 		}
-		if restart, err := mayRestart(c); err != nil {
+		x, _ := p.view.Access().Automation(kind, c.name)
+		expired := p.view.rules().Robot(p.view.id.Subject) != nil && p.view.Access().SignOnExpired(x.Creator, time.Now().UnixNano())
+		if restart, err := mayRestart(c, expired); err != nil {
 			return err
 		} else if !restart {
 			continue
@@ -128,7 +132,11 @@ func (p *objectPlan) restartStopped(kind metav1.ObjectKind, mayRestart func(*obj
 			p.changes = append(p.changes, c)
 		}
 		c.fields = append(c.fields, creatorField)
-		p.warn(c.String() + " had stopped because its creator lost the required permissions, and continues with yours")
+		if expired {
+			p.warn(c.String() + " continues with your permissions, because its creator's single sign-on has expired")
+		} else {
+			p.warn(c.String() + " had stopped because its creator lost the required permissions, and continues with yours")
+		}
 	}
 	return nil
 }

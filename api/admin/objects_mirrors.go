@@ -71,7 +71,7 @@ func (mirrorObjectKind) uses(_ *meta.View, o *adminv1.Object) []objectRef {
 }
 
 func (k mirrorObjectKind) write(ctx context.Context, p *objectPlan) error {
-	mayRestart := func(c *objectChange) (bool, error) { return k.mayRestart(ctx, p, c) }
+	mayRestart := func(c *objectChange, expired bool) (bool, error) { return k.mayRestart(ctx, p, c, expired) }
 	if err := p.restartStopped(metav1.ObjectKind_OBJECT_KIND_MIRROR, mayRestart); err != nil {
 		return err
 	}
@@ -85,14 +85,15 @@ func (k mirrorObjectKind) write(ctx context.Context, p *objectPlan) error {
 	return nil
 }
 
-// mayRestart reports whether a mirror has stopped, or would once it is resumed, and the caller may become its creator.
-func (k mirrorObjectKind) mayRestart(ctx context.Context, p *objectPlan, c *objectChange) (bool, error) {
+// mayRestart reports whether a mirror has stopped, would once it is resumed, or has an expired sign-on, and the caller may
+// become its creator.
+func (k mirrorObjectKind) mayRestart(ctx context.Context, p *objectPlan, c *objectChange, expired bool) (bool, error) {
 	row, err := p.view.Mirrors().Named(c.name)
 	if err != nil || row.GetMaker().GetSubject() == "" || (row.GetPaused() && !c.changes("paused")) {
 		return false, err
 	}
 	row.Paused = false
-	if status, err := k.mirrors.Describe(p.view.View, row); err != nil || status.GetState() != "stopped" {
+	if status, err := k.mirrors.Describe(p.view.View, row); err != nil || (status.GetState() != "stopped" && !expired) {
 		return false, err
 	}
 	_, err = p.view.try(ctx, updateMirrorCommand(c, row))

@@ -84,11 +84,11 @@ func (k webhookObjectKind) sameSecret(v *meta.View, name, field, value string) (
 }
 
 func (k webhookObjectKind) write(ctx context.Context, p *objectPlan) error {
-	err := p.restartStopped(metav1.ObjectKind_OBJECT_KIND_WEBHOOK, func(c *objectChange) (bool, error) {
+	err := p.restartStopped(metav1.ObjectKind_OBJECT_KIND_WEBHOOK, func(c *objectChange, expired bool) (bool, error) {
 		row, err := p.view.Webhooks().Named(c.name)
 		// Without a supplied URL, the former creator may have chosen the receiver.
 		return err == nil && supplied(c.want.GetWebhook().GetUrl()) != nil &&
-			k.notifier.Describe(p.view.View, row).GetState() == "stopped", err
+			(expired || k.notifier.Describe(p.view.View, row).GetState() == "stopped"), err
 	})
 	changes, rows := p.upserts(metav1.ObjectKind_OBJECT_KIND_WEBHOOK), map[string]*metav1.Webhook{}
 	for i := 0; i < len(changes) && err == nil; i++ {

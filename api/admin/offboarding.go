@@ -268,9 +268,10 @@ func (o *offboarding) administeredScope() string {
 // notAdministered returns the first pattern that a user cannot administer after the change, or "" if there is none. Apply checks
 // only the state before the change, and does not know the htpasswd file.
 func (o *offboarding) notAdministered(user string, patterns []string) string {
-	rights := o.after.Rules().For(o.simulateLogin(o.known, user), nil)
+	account := o.known.externalAccount(user)
+	creator := &metav1.WebhookMaker{Subject: user, Source: account.GetSource(), Account: account.GetCreated().GetIndex()}
 	for _, pattern := range patterns {
-		if !rights.Allows(policy.Administer, pattern) || !o.known.matchesLogin(o.rules(), user) {
+		if o.logins.stopReason(o.after, meta.Automation{Creator: creator, Repositories: pattern}) != "" {
 			return pattern
 		}
 	}

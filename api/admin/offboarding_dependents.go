@@ -168,13 +168,13 @@ func (v callerView) visibleAutomations(project string) ([]meta.Automation, error
 
 // stopReason returns why a mirror or webhook cannot run with its creator's permissions, or "" if it can.
 func (l loginMethods) stopReason(state meta.Access, x meta.Automation) string {
-	if err := state.CheckCreator(x); err != nil {
+	var sources func() []string
+	if l.providers != nil {
+		sources = l.providers.Sources
+	}
+	if err := cmp.Or(state.CheckCreator(x), meta.CheckCreatorLogin(x.Creator, l.inHtpasswd, sources)); err != nil {
 		_, reason := field.Split(err)
 		return reason
-	}
-	name, isUser := strings.CutPrefix(x.Creator.GetSubject(), policy.KindUser)
-	if isUser && x.Creator.GetSource() == "" && !l.inHtpasswd(x.Creator.GetSubject()) {
-		return "the htpasswd file lacks " + name
 	}
 	return ""
 }

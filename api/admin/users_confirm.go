@@ -134,6 +134,9 @@ func (a accounts) selectConfirmations(req *adminv1.ConfirmUsersRequest) (all []*
 		c.old, c.disabled = a.externalAccount(subject), a.isDisabled(subject)
 		isOIDC := c.old.GetSource() != policy.SourceLDAP
 		switch {
+		case c.old == nil && a.state.RemovedLine(subject) != "":
+			c.Outcome, c.Detail = outcomeChanged, "a new htpasswd line with this name is accepted as the same user"
+			c.note = &metav1.NoteAccount{Subject: subject, Account: &metav1.Account{Source: sourceHtpasswd}}
 		case c.old == nil:
 			c.Outcome, c.Detail = outcomeSkipped, "is not a user from LDAP or OIDC"
 		case !slices.Contains(a.sources, c.old.GetSource()):
@@ -152,9 +155,9 @@ func (a accounts) selectConfirmations(req *adminv1.ConfirmUsersRequest) (all []*
 	return all, nil
 }
 
-// planConfirmation sets the outcome and the note of a user who is not skipped. No view is open while it waits for the directory.
+// planConfirmation sets the outcome and the note of a user without an outcome. No view is open while it waits for the directory.
 func (s identityService) planConfirmation(ctx context.Context, c *confirmation) (err error) {
-	if c.GetOutcome() == outcomeSkipped {
+	if c.GetOutcome() != "" {
 		return nil
 	}
 	account := &metav1.Account{Source: c.old.GetSource(), Groups: c.old.GetGroups()}

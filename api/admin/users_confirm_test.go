@@ -173,3 +173,11 @@ func TestConfirmationDoesNotUnblockAnybody(t *testing.T) {
 		t.Error("a rename has unblocked a disabled person")
 	}
 }
+
+func TestConfirmationAcceptsANewHtpasswdLine(t *testing.T) {
+	f, _ := newIdentityFixture(t)
+	f.want("root", "SetProjectMember", member("web", "user:ann", "admin"))
+	f.mustCommand("", `note_password {subject: "user:ann" id: "line" removed: true}`)
+	f.want("root", "ConfirmUsers", "{'names':['ann']}", "'changed'")
+	f.want("root", "ConfirmUsers", "{'names':['ann']}", "skipped")
+}

@@ -157,11 +157,11 @@ func (s identityService) planMove(ctx context.Context, p *plannedMove, out *admi
 		if err != nil {
 			return err
 		}
-		restarts, err := v.restartedBy(p, known.loginMethods, after.Access())
+		restarts, stops, err := v.automationChanges(p, known.loginMethods, after.Access())
 		if err != nil {
 			return err
 		}
-		if departure := p.departure(restarts); departure != "" {
+		if departure := p.departure(restarts, known.sources); departure != "" {
 			if p.inBulk {
 				p.Outcome, p.Detail = outcomeSkipped, departure+", so only a move by name applies"
 				return nil
@@ -178,6 +178,7 @@ func (s identityService) planMove(ctx context.Context, p *plannedMove, out *admi
 		list("unless a group of the new source grants them, these rules no longer apply", lost)
 		list("these rules now apply", gained)
 		list("these stopped replication rules and webhooks start again", restarts)
+		list("these replication rules and webhooks stop until the user logs in with the admin role", stops)
 		out.Edits = append(out.Edits, v.fileEdits(p.move)...)
 		return nil
 	})
@@ -214,29 +215,35 @@ func (s identityService) prepareLogin(ctx context.Context, p *plannedMove) (note
 
 // departure describes the evidence that the user of a prepared move has left, or returns "" if there is none. An LDAP user whom the
 // directory has under the new name has not left.
-func (p *plannedMove) departure(restarts []string) string {
+func (p *plannedMove) departure(restarts, sources []string) string {
 	wasRenamed := p.to == policy.SourceLDAP && meta.IsSameUser(p.account, p.move.GetAccount())
 	switch {
 	case p.account.GetAbsent() && !wasRenamed:
 		return "has left " + p.from
 	case p.from == "" && len(restarts) > 0:
 		return "has left the htpasswd file, or was deleted"
+	case p.from != policy.SourceLDAP && slices.Contains(sources, p.from) && len(restarts) > 0:
+		return "may have left " + p.from
 	}
 	return ""
 }
 
-// restartedBy returns the mirrors and webhooks of a user that can run only after a move.
-func (v callerView) restartedBy(p *plannedMove, l loginMethods, after meta.Access) (names []string, _ error) {
+// automationChanges returns the mirrors and webhooks of a user that can run only after a move, and those that can run only before it.
+func (v callerView) automationChanges(p *plannedMove, l loginMethods, after meta.Access) (restarts, stops []string, _ error) {
 	all, err := v.Automations("")
 	for _, x := range all {
-		if p.to == "" || x.Creator.GetSubject() != p.move.GetSubject() || l.stopReason(v.Access(), x) == "" {
+		if p.to == "" || x.Creator.GetSubject() != p.move.GetSubject() {
 			continue
 		}
-		if next, _ := after.Automation(x.Kind, x.Name); after.CheckCreator(next) == nil {
-			names = append(names, x.Name)
+		next, _ := after.Automation(x.Kind, x.Name)
+		switch ran, runs := l.stopReason(v.Access(), x) == "", after.CheckCreator(next) == nil; {
+		case runs && !ran:
+			restarts = append(restarts, x.Name)
+		case ran && !runs:
+			stops = append(stops, x.Name)
 		}
 	}
-	return names, err
+	return restarts, stops, err
 }
 
 // ruleChanges returns the rules that apply to a user only before a move, and those that apply only after it.

@@ -88,3 +88,34 @@ func TestMoveNamesTheGainedRules(t *testing.T) {
 		f.want("root", "MoveUsers", "{'source':'local','users':[{'name':'"+name+"'}]}", "these rules now apply: staff'")
 	}
 }
+
+func TestMoveNamesTheObjectsThatStop(t *testing.T) {
+	f, d := newIdentityFixture(t)
+	d.ids["ann"] = "1"
+	f.mustLogIn("ann", "ldap", "1")
+	f.mustCommand("", `note_account {subject: "user:ann" account {source: "ldap" id: "1" groups: "leads"}}`)
+	f.want("root", "SetProjectMember", member("web", "group:leads", "admin"))
+	f.createWebhook("ann", "web/w")
+	f.want("root", "MoveUsers", "{'source':'corp','users':[{'name':'ann','newName':'ann@corp'}]}", "with the admin role: web/w")
+}
+
+func TestDisablingRejectsTheDirectoryNameOfAMovedUser(t *testing.T) {
+	f, d := newIdentityFixture(t)
+	f.mustLogIn("ann", "ldap", "1")
+	f.want("root", "MoveUsers", "{'source':'corp','users':[{'name':'ann','newName':'ann@corp'}]}", "changed")
+	for _, name := range []string{"ann", "anna"} {
+		d.ids[name] = "1"
+		f.want("root", "Offboard", "{'subject':'user:"+name+"','action':'OFFBOARD_ACTION_DISABLE'}", "not_found", "disable user:ann@corp instead")
+	}
+}
+
+func TestUserOfARemovedSourceRunsNoObjects(t *testing.T) {
+	f, _ := newIdentityFixture(t)
+	f.mustLogIn("ann", "corp", "1")
+	f.want("root", "SetProjectMember", member("web", "user:ann", "admin"))
+	f.createWebhook("ann", "web/w")
+	f.createWebhook("dev", "web/other")
+	f.serve(func(c *Config) { c.Elsewhere = fakeProviders{} })
+	f.wantOwned("ann", "web/w stopped ann")
+	f.want("root", "Offboard", "{'dryRun':true,"+disableDev+"}", "successors", "!'ann'")
+}

@@ -21,6 +21,8 @@ type resolvedUser struct {
 	unrecorded bool
 	// renamedTo is the directory's new name for the user of a deletion, unless the request has that name.
 	renamedTo string
+	// movedTo is the user who logged in with the entry until a move to another source.
+	movedTo string
 }
 
 // resolveUser finds the user of a command. verb is disable, enable, delete, or empty for any other command. The directory is asked
@@ -77,7 +79,8 @@ func (a *accessService) findByEntry(ctx context.Context, subject, verb string) (
 			out.subject = holder
 			out.warnings = []string{"this applies to " + holder + ", which is the registry's name for the directory entry of " + subject}
 		case lookupErr == nil:
-			out.unrecorded = true
+			out.movedTo = known.state.MovedTo(entry)
+			out.unrecorded = out.movedTo == ""
 		case verb == "disable":
 			out.warnings = known.goneWarnings(subject)
 		}
@@ -136,6 +139,8 @@ func (o *offboarding) presentName() string {
 	switch {
 	case !o.known.isUnknownUser(o.subject) || latest == o.subject:
 		return ""
+	case o.resolved.movedTo != "":
+		return o.resolved.movedTo
 	case deleted || o.resolved.unrecorded:
 		return o.Access().RenamedTo(o.subject)
 	}

@@ -62,6 +62,7 @@ func TestTokensReturnOnlyWithTheSameHtpasswdLine(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l, ann, ben := newLedger(t, someRules), entry(t, "ann", "ann"), entry(t, "ben", "ben")
 		d, token := l.newNodeWithFile(t, "n1", file(t, ann+ben)).run(), basic("ann", l.issue("user:ann", ""))
+		l.do("put_node {node {id: 'n1'}}")
 		l.newNodeWithFile(t, "n2", file(t, ben)).run() // a node that never had the user suspends nothing
 		for _, step := range []struct{ line, want string }{
 			{"", "UNAUTHENTICATED"}, {ann, "yes"}, {entry(t, "ann", "changed"), "yes"},
@@ -280,6 +281,9 @@ func TestTokensOfUsersWhoLeftBeforeTheUpgradeEnd(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				l, ben := newLedgerAtVersion11(t), entry(t, "ben", "ben")
 				token := func(user string) string { return basic(user, l.issue("user:"+user, "")) }
+				for _, node := range []string{"n1", "n2", "n3"} {
+					l.do("put_node {node {id: '" + node + "' min_version: 1 max_version: 12}}")
+				}
 				leaver, elsewhere := token("ann"), token("cat")
 				d := l.newNodeWithFile(t, "n1", file(t, ben)).run()
 				time.Sleep(time.Second)

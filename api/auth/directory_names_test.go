@@ -68,6 +68,7 @@ func TestCachedLoginDoesNotOutliveAConfirmation(t *testing.T) {
 
 func TestRenameTakesNoRolesFromAnHtpasswdUser(t *testing.T) {
 	withDan(t, "d", func(d *testNode, l *ledger, become func(string, string, time.Duration)) {
+		d.bearer(as("ann", "ann"))
 		l.do("note_account {subject: 'user:ann' account {source: 'ldap' id: 'a'}}") // ann is also in the htpasswd file
 		become("anna", "a", 0)
 		d.wantPull(as("anna", "a"), "your previous name ann")

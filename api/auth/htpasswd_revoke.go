@@ -1,6 +1,7 @@
 package auth
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"maps"
@@ -47,6 +48,9 @@ func (a *Authenticator) checkUser(access meta.Access, l *login) error {
 		return a.checkLocalUser(access, l)
 	case set.lines[name] == "":
 		return unauthenticated("%s is not in the htpasswd file", l.Subject)
+	case access.RejectsLine(l.Subject, a.cfg.NodeID, set.lines[name]):
+		return unauthenticated("the name %s is reserved for a former user: ask an admin to run `pontoon user confirm NAME` "+
+			"if you are the same person, or `pontoon user delete NAME --remove-roles` if you are not", l.Subject)
 	case l.line == "" || l.line == set.lines[name]:
 	case l.Secret == "" || a.isLineRemoved(set, meta.SecretItem{Subject: l.Subject, ID: l.line, Secret: l.row}):
 		return unauthenticated("the password of %s has changed", l.Subject)
@@ -106,11 +110,12 @@ func (a *Authenticator) noteLines(ctx context.Context, lines map[string]string, 
 }
 
 // tracksUser reports whether a name of the file has roles or personal tokens, which must not pass to a later user of the name.
+// A name with a record or an account is tracked too.
 func (a *Authenticator) tracksUser(access meta.Access, subject string) (tracked bool) {
 	if access.Identities() != nil || a.cfg.Standby || access.IgnoresHtpasswd(subject) {
 		return false
 	}
-	tracked = access.Rules().Names(subject)
+	tracked = access.Rules().Names(subject) || access.Account(subject) != nil || access.HtpasswdRecorded(subject)
 	_ = access.EachSecret(subject, func(s meta.SecretItem) bool { // the View retains a storage error
 		tracked = tracked || (!s.Password() && s.GetRevoked() == nil)
 		return !tracked
@@ -129,7 +134,8 @@ func (a *Authenticator) recordUsers(ctx context.Context) error {
 		}
 		for name, line := range set.lines {
 			subject := policy.KindUser + name
-			if a.tracksUser(v.Access(), subject) && v.Access().HtpasswdLine(subject, a.cfg.NodeID) != line {
+			isNew := v.Access().HtpasswdLine(subject, a.cfg.NodeID) != line
+			if isNew && a.tracksUser(v.Access(), subject) && !v.Access().RejectsLine(subject, a.cfg.NodeID, line) {
 				changed[subject] = line
 			}
 		}
@@ -152,11 +158,10 @@ func (a *Authenticator) removedUsers(access meta.Access, set *userSet, removed [
 	for _, line := range removed {
 		former[line.GetSubject()] = line.GetId()
 	}
-	_ = access.EachSecret("", func(s meta.SecretItem) bool { // the View retains a storage error
-		if line := access.HtpasswdLine(s.Subject, a.cfg.NodeID); line != "" {
-			former[s.Subject] = line
+	access.EachHtpasswdLine(func(subject, node, line string) {
+		if node == a.cfg.NodeID && line != "" {
+			former[subject] = line
 		}
-		return true
 	})
 	for line, name := range set.former {
 		former[policy.KindUser+name] = line
@@ -204,61 +209,76 @@ func (a *Authenticator) revokeLines(ctx context.Context) error {
 	return nil
 }
 
-// unknownLine is recorded for a user who left the file before version 12. No line has this fingerprint.
-const unknownLine = "unknown"
-
-// earlierLeavers holds the users who had a personal token but no line in this node's file, when the node started or last saw a
-// version below 12. No node could record their removal.
-type earlierLeavers struct {
-	subjects []string
-	// due is the time by which the nodes that have such a user's line have recorded it. It is zero until subjects is set.
+// leavers tracks the users whose removal no member has seen, because it preceded version 12 or the nodes were replaced.
+type leavers struct {
+	// lines has the last lines of such users who have been missing from this node's file.
+	lines map[string]string
+	// due is the time by which the members that have such a user's line have recorded it.
 	due time.Time
+	// members, finalized and file are from the previous call of update.
+	members   []string
+	finalized bool
+	file      *userSet
 }
 
-// findEarlierLeavers sets e, unless it is set and the version has reached 12. It reports whether the version has.
-func (a *Authenticator) findEarlierLeavers(e *earlierLeavers) (finalized bool, err error) {
-	set := a.users.snapshot()
-	err = a.viewLocal(func(v *meta.View) error {
-		finalized = v.Access().Identities() == nil
-		if finalized && !e.due.IsZero() {
-			return nil
-		}
-		subjects, err := v.EarlierTokenUsers()
-		if err == nil {
-			e.subjects, e.due = slices.DeleteFunc(subjects, set.hasSubject), time.Now().Add(3*flushInterval)
-		}
-		return err
-	})
-	return finalized, err
-}
-
-func (u *userSet) hasSubject(subject string) bool {
-	return u.lines[strings.TrimPrefix(subject, policy.KindUser)] != ""
-}
-
-// recordEarlierLeavers ends the tokens of the users in e whom no node has recorded. It waits until e is due, or the name has a new line.
-func (a *Authenticator) recordEarlierLeavers(ctx context.Context, e *earlierLeavers) error {
-	finalized, err := a.findEarlierLeavers(e)
-	if err != nil || !finalized || len(e.subjects) == 0 {
+// update compares the file with the state. After finalization, only a change of the members can add users.
+func (e *leavers) update(v *meta.View, file *userSet) error {
+	nodes, err := v.Nodes()
+	var members []string
+	for _, n := range nodes {
+		members = append(members, n.GetId())
+	}
+	changed := !e.finalized || !slices.Equal(members, e.members)
+	if err != nil || (!changed && len(e.lines) == 0) {
 		return err
 	}
-	set, lines := a.users.snapshot(), map[string]string{}
-	err = a.cfg.Ledger.View(ctx, meta.Read{}, func(v *meta.View) error {
-		left := slices.DeleteFunc(slices.Clone(e.subjects), func(subject string) bool {
-			return v.Access().HtpasswdRecorded(subject) || !a.tracksUser(v.Access(), subject)
-		})
-		if v.Err() == nil {
-			e.subjects = left
-		}
-		return v.Err()
-	})
+	unrecorded, err := v.UnrecordedHtpasswdUsers(members)
 	if err != nil {
 		return err
 	}
-	for _, subject := range e.subjects {
-		if set.hasSubject(subject) || time.Now().After(e.due) {
-			lines[subject] = unknownLine
+	for subject, line := range unrecorded {
+		if changed && !file.hasSubject(subject) {
+			e.lines[subject] = cmp.Or(e.lines[subject], line, e.file.lineOf(subject), meta.UnknownLine)
+			e.due = time.Now().Add(3 * flushInterval)
 		}
 	}
-	return a.noteLines(ctx, lines, true)
+	e.members, e.finalized, e.file = members, v.Access().Identities() == nil, file
+	maps.DeleteFunc(e.lines, func(subject, line string) bool {
+		_, isUnrecorded := unrecorded[subject]
+		// Another member may have recorded a namesake's line first.
+		hasNamesake := e.finalized && file.hasSubject(subject) && !v.Access().IgnoresHtpasswd(subject)
+		return file.lineOf(subject) == line || (!isUnrecorded && !hasNamesake)
+	})
+	return nil
+}
+
+func (u *userSet) lineOf(subject string) string {
+	return u.lines[strings.TrimPrefix(subject, policy.KindUser)]
+}
+
+func (u *userSet) hasSubject(subject string) bool { return u.lineOf(subject) != "" }
+
+// recordLeavers records the removal of the users in e, once e is due or the name has a new line. Below version 12, it only reports them.
+func (a *Authenticator) recordLeavers(ctx context.Context, e *leavers) error {
+	file := a.users.snapshot()
+	read := meta.Read{Local: !e.finalized || len(e.lines) == 0}
+	if err := a.cfg.Ledger.View(ctx, read, func(v *meta.View) error { return e.update(v, file) }); err != nil {
+		return err
+	}
+	var waiting []string
+	for subject, line := range e.lines {
+		if !e.finalized {
+			waiting = append(waiting, subject)
+		} else if file.hasSubject(subject) || time.Now().After(e.due) {
+			if err := a.noteLines(ctx, map[string]string{subject: line}, true); err != nil {
+				return err
+			}
+			delete(e.lines, subject)
+		}
+	}
+	health.Watch(health.Part(ctx, "tokens"), func(context.Context) error {
+		return listProblem("personal tokens of removed htpasswd users work with any new line of the name, until finalization ends them",
+			waiting, "revoke the tokens that `pontoon user show NAME` lists, or run `pontoon cluster finalize`")
+	})
+	return nil
 }

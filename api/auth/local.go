@@ -80,10 +80,12 @@ func (a *Authenticator) HtpasswdEntries() (lines []string) {
 	return lines
 }
 
-// withoutIgnored deletes the names that have or had a local user.
+// withoutIgnored deletes the names whose lines are ignored.
 func (a *Authenticator) withoutIgnored(names []string) []string {
 	a.readLocal(func(access meta.Access) {
-		names = slices.DeleteFunc(names, func(name string) bool { return access.IgnoresHtpasswd(policy.KindUser + name) })
+		names = slices.DeleteFunc(names, func(name string) bool {
+			return access.IgnoresHtpasswd(policy.KindUser+name) || a.rejectsLine(access, name)
+		})
 	})
 	return names
 }
@@ -97,7 +99,27 @@ func (a *Authenticator) HasUser(name string) bool {
 
 // inHtpasswd reports whether name has a line in this node's htpasswd file that is not ignored (AUTH-10).
 func (a *Authenticator) inHtpasswd(access meta.Access, name string) bool {
-	return a.users.snapshot().lines[name] != "" && !access.IgnoresHtpasswd(policy.KindUser+name)
+	return a.users.snapshot().lines[name] != "" && !access.IgnoresHtpasswd(policy.KindUser+name) && !a.rejectsLine(access, name)
+}
+
+// rejectsLine reports whether name has a line in this node's htpasswd file, but is reserved for another user.
+func (a *Authenticator) rejectsLine(access meta.Access, name string) bool {
+	return access.RejectsLine(policy.KindUser+name, a.cfg.NodeID, a.users.snapshot().lines[name])
+}
+
+// checkReservedLines reports the names for which rejectsLine is true.
+func (a *Authenticator) checkReservedLines(context.Context) error {
+	var names []string
+	a.readLocal(func(access meta.Access) {
+		for name := range a.users.snapshot().lines {
+			if a.rejectsLine(access, name) {
+				names = append(names, name)
+			}
+		}
+	})
+	return listProblem("htpasswd lines are ignored, because their names belong to other or former users", names,
+		"choose other names, or free each with `pontoon user delete NAME --remove-roles`; for the same person, "+
+			"run `pontoon user confirm NAME` after a removed line, or `pontoon user delete NAME` to end an LDAP or OIDC login")
 }
 
 // CheckNewUser rejects a name for a new local user that is invalid, or belongs to a user whom the metadata may not know yet.

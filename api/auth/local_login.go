@@ -45,7 +45,8 @@ func (a *Authenticator) localEntryOf(access meta.Access, name string) localEntry
 		return localEntry{name: name, secret: imported}
 	}
 	subject := policy.KindUser + name
-	return localEntry{name: name, user: access.User(subject), ignoresHtpasswd: access.IgnoresHtpasswd(subject)}
+	keepsAccount := access.Account(subject) != nil && a.rejectsLine(access, name)
+	return localEntry{name: name, user: access.User(subject), ignoresHtpasswd: access.IgnoresHtpasswd(subject) || keepsAccount}
 }
 
 // version changes whenever another password becomes the correct one, and whenever the hash is encrypted again.

@@ -3,6 +3,7 @@ package auth
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -27,10 +28,15 @@ func (a *Authenticator) checkSignOns(context.Context) error {
 		}
 		return nil
 	})
-	if len(labels) == 0 {
+	const problem = "replication rules or webhooks will stop, because their creators no longer log in by single sign-on"
+	return listProblem(problem, labels, meta.SignOnAdvice)
+}
+
+// listProblem returns a problem of a job that lists the affected names, or nil if there are none.
+func listProblem(problem string, names []string, advice string) error {
+	if len(names) == 0 {
 		return nil
 	}
-	err := fmt.Errorf("replication rules or webhooks will stop, because their creators no longer log in by single sign-on (%d): %s",
-		len(labels), strings.Join(labels[:min(len(labels), maxNamesShown)], ", "))
-	return health.Advise(err, meta.SignOnAdvice)
+	names = slices.Compact(slices.Sorted(slices.Values(names)))
+	return health.Advise(fmt.Errorf("%s (%d): %s", problem, len(names), strings.Join(names[:min(len(names), maxNamesShown)], ", ")), advice)
 }

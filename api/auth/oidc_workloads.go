@@ -2,6 +2,7 @@ package auth
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"net/http"
 	"slices"
@@ -58,6 +59,11 @@ func (a *Authenticator) mapWorkload(access meta.Access, l *login) error {
 	if len(mapped) == 0 {
 		return unauthenticated("the %s is valid, but no robot trusts its claims (issuer %s, sub %.200q)%s",
 			credential, token.Issuer, token.subject(), a.describeNearMatch(access.Rules(), token))
+	}
+	mapped = slices.DeleteFunc(mapped, func(t policy.Trusted) bool { return a.issuerChanged(access, token.Issuer, t.Since) })
+	if len(mapped) == 0 {
+		return unauthenticated("the mapping for this %s was written for another URL of the issuer %s: ask an admin to %s",
+			credential, token.Issuer, issuerAdvice)
 	}
 	chosen, err := chooseRobot(access.Rules(), mapped, policy.KindRobot+l.typedName)
 	if err != nil && !l.certificateExpires.IsZero() {
@@ -117,8 +123,33 @@ func (a *Authenticator) CheckTrust(issuer string, claims map[string][]string) er
 
 // checkMapping rejects credentials obtained through a trust mapping that this node's configuration no longer allows.
 func (a *Authenticator) checkMapping(access meta.Access, l *login) error {
-	if t := access.Rules().Trust(l.Subject, l.Trust); t != nil && a.CheckTrust(t.GetIssuer(), policy.ClaimsOf(t)) != nil {
+	t := access.Rules().Trust(l.Subject, l.Trust)
+	if t != nil && (a.CheckTrust(t.GetIssuer(), policy.ClaimsOf(t)) != nil || a.issuerChanged(access, t.GetIssuer(), t.GetSince())) {
 		return unauthenticated("%s logged in by the issuer %s, which this node's configuration no longer allows", l.Subject, t.GetIssuer())
 	}
 	return nil
+}
+
+const issuerAdvice = "correct the claims for the new issuer or, if they are still right, remove the mapping and add it again"
+
+// issuerChanged reports whether an issuer had another URL when a policy revision was applied.
+func (a *Authenticator) issuerChanged(access meta.Access, issuer string, revision uint64) bool {
+	then, now := access.IssuerURL(issuer, revision), a.cfg.IssuerURLs[issuer]
+	return then != "" && now != "" && then != now
+}
+
+// checkIssuerURLs reports the robots with a mapping for which issuerChanged is true.
+func (a *Authenticator) checkIssuerURLs(context.Context) error {
+	var robots []string
+	_ = a.viewLocal(func(v *meta.View) error { // other checks report an unreadable state
+		for issuer := range a.cfg.IssuerURLs {
+			for _, t := range v.Access().Rules().Mappings(issuer) {
+				if a.issuerChanged(v.Access(), issuer, t.Since) {
+					robots = append(robots, t.Subject)
+				}
+			}
+		}
+		return nil
+	})
+	return listProblem("trust mappings do not apply, because their issuer's URL has changed", robots, issuerAdvice)
 }

@@ -46,8 +46,10 @@ func (a *Authenticator) Run(ctx context.Context) error {
 	if a.users == nil || a.cfg.Ledger == nil {
 		return nil
 	}
-	var leavers earlierLeavers
-	_, _ = a.findEarlierLeavers(&leavers) // the first round repeats a failed call
+	health.Watch(health.Part(ctx, "htpasswd"), a.checkReservedLines)
+	health.Watch(health.Part(ctx, "issuers"), a.checkIssuerURLs)
+	left := &leavers{lines: map[string]string{}, file: a.users.snapshot()}
+	_ = a.recordLeavers(ctx, left) // the first round repeats a failed call
 	tick := time.NewTicker(flushInterval)
 	defer tick.Stop()
 	for {
@@ -57,7 +59,7 @@ func (a *Authenticator) Run(ctx context.Context) error {
 		case <-tick.C:
 		case <-a.users.changed:
 		}
-		err := errors.Join(a.revokeLines(ctx), a.recordEarlierLeavers(ctx, &leavers))
+		err := errors.Join(a.revokeLines(ctx), a.recordLeavers(ctx, left))
 		if err == nil { // otherwise a namesake's line could be recorded first
 			err = a.recordUsers(ctx)
 		}

@@ -44,7 +44,6 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -53,7 +52,6 @@ import (
 	"github.com/pontoon-registry/pontoon/cluster/internal/job"
 	"github.com/pontoon-registry/pontoon/cluster/transfer"
 	"github.com/pontoon-registry/pontoon/meta"
-	"github.com/pontoon-registry/pontoon/meta/policy"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
@@ -88,6 +86,8 @@ type Config struct {
 	Open func(ctx context.Context, blob *metav1.Blob, offset int64) (io.ReadCloser, error)
 	// HasUser reports whether the htpasswd file contains a user. The metadata store does not know these users.
 	HasUser func(name string) bool
+	// Sources returns the configured identity providers. If it is nil, creators from all providers are accepted.
+	Sources func() []string
 	// ReadOnly is the reason why this node may not modify images, or nil if it may. It stops only rules that pull.
 	ReadOnly error
 	// Sealer encrypts the sessions of unfinished uploads. If it is nil, a new leader starts those uploads again.
@@ -114,7 +114,7 @@ func mirrorError(kind metav1.Kind, format string, args ...any) error {
 	return meta.Refuse(kind, metav1.Noun_NOUN_MIRROR, format, args...)
 }
 
-// halted returns the reason why a mirror may not copy. It extends meta.Mirrors.Halted with a check of the htpasswd file
+// halted returns the reason why a mirror may not copy. It extends meta.Mirrors.Halted with a check of the creator's login
 // (MIRROR-7).
 func (m *Mirrors) halted(v *meta.View, row *metav1.Mirror) error {
 	if cause, _ := v.Outdated(); cause != "" {
@@ -123,9 +123,8 @@ func (m *Mirrors) halted(v *meta.View, row *metav1.Mirror) error {
 	if err := v.Mirrors().Halted(row); err != nil {
 		return err
 	}
-	user, ok := strings.CutPrefix(row.GetMaker().GetSubject(), policy.KindUser)
-	if ok && row.GetMaker().GetSource() == "" && !m.cfg.HasUser(user) {
-		return mirrorError(metav1.Kind_KIND_DENIED, "its creator no longer has the required permissions: the htpasswd file lacks %s", user)
+	if err := meta.CheckCreatorLogin(row.GetMaker(), m.cfg.HasUser, m.cfg.Sources); err != nil {
+		return mirrorError(metav1.Kind_KIND_DENIED, "its creator no longer has the required permissions: %v", err)
 	}
 	return nil
 }

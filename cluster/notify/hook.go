@@ -83,7 +83,9 @@ func (n *Notifier) resolveTarget(row *metav1.Webhook) (*hook, error) {
 // rights returns the permissions of the webhook's creator, or the reason why the webhook is paused or stopped (NOTIFY-4).
 func (n *Notifier) rights(v *meta.View, row *metav1.Webhook) (policy.Rights, error) {
 	rights, err := v.Webhooks().Rights(row)
-	user, isUser := strings.CutPrefix(row.GetMaker().GetSubject(), policy.KindUser)
+	if err == nil {
+		err = meta.CheckCreatorLogin(row.GetMaker(), n.cfg.HasUser, n.cfg.Sources)
+	}
 	outdated, _ := v.Outdated()
 	switch {
 	case outdated != "":
@@ -93,8 +95,6 @@ func (n *Notifier) rights(v *meta.View, row *metav1.Webhook) (policy.Rights, err
 	case err != nil:
 		_, reason := field.Split(err)
 		err = errors.New("its creator no longer has the required permissions: " + reason)
-	case isUser && row.GetMaker().GetSource() == "" && !n.cfg.HasUser(user):
-		err = fmt.Errorf("its creator no longer has the required permissions: the htpasswd file lacks %s", user)
 	}
 	return rights, err
 }

@@ -107,6 +107,8 @@ type Config struct {
 	Own  func() string
 	// HasUser reports whether the htpasswd file contains a user. The metadata store does not know these users.
 	HasUser func(name string) bool
+	// Sources returns the configured identity providers. If it is nil, creators from all providers are accepted.
+	Sources func() []string
 }
 
 // Notifier delivers webhook events. It is safe for concurrent use.

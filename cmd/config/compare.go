@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/pontoon-registry/pontoon/meta"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
@@ -97,7 +98,7 @@ func (s *sections) withoutFiles() (entries []map[string]any) {
 	return entries
 }
 
-// Security returns the Shared settings that a standby compares with its primary site, sorted by name.
+// Security returns the Shared settings that a standby compares with its primary site, and the IssuerURLs, sorted by name.
 func (l *Loaded) Security() (out []*metav1.NamedSetting) {
 	shared := l.Shared()
 	for _, name := range slices.Sorted(maps.Keys(shared)) {
@@ -105,5 +106,20 @@ func (l *Loaded) Security() (out []*metav1.NamedSetting) {
 			out = append(out, &metav1.NamedSetting{Name: name, Value: shared[name]})
 		}
 	}
+	urls := l.IssuerURLs()
+	for _, name := range slices.Sorted(maps.Keys(urls)) {
+		out = append(out, &metav1.NamedSetting{Name: meta.IssuerSetting + name, Value: urls[name]})
+	}
 	return out
+}
+
+// IssuerURLs returns the URLs of the issuers for workloads, by name.
+func (c *Config) IssuerURLs() map[string]string {
+	urls := map[string]string{}
+	for _, e := range c.Auth.OIDC {
+		if url := e.Settled().Issuer; url != "" && e.People == nil {
+			urls[e.Name] = url
+		}
+	}
+	return urls
 }

@@ -26,7 +26,7 @@ func newUserConfirm(a *app) *cobra.Command {
 		Use: "confirm [NAME...]", Short: "Confirm that users with new IDs in LDAP or OIDC are the same people",
 		Long: "Confirm that users with new IDs in LDAP or OIDC are the same people, for example after the directory was rebuilt.\n" +
 			"They keep their roles, tokens, replication rules and webhooks. An LDAP user is looked up now. For an OIDC user, the next\n" +
-			"login with the name within seven days is accepted.\n\n" +
+			"login with the name within seven days is accepted. After the removal of an htpasswd line, a new line gets the roles.\n\n" +
 			"If the name now belongs to another person, run `pontoon user delete NAME --remove-roles` instead.\n" +
 			"With --all-from, the command asks first. With names, it exits with code 1 if it skips one.",
 		Example: "  pontoon user confirm ann\n  pontoon user confirm --all-from ldap",

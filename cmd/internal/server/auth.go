@@ -15,7 +15,7 @@ func (r *registry) openAuth(context.Context) (err error) {
 		return err
 	}
 	c := r.cfg.ForAuth(r.metrics, r.log)
-	c.Elsewhere = r.providers.Elsewhere
+	c.Elsewhere, c.IssuerURLs = r.providers.Elsewhere, r.cfg.IssuerURLs()
 	c.Ledger, c.Keys, c.Sealer = r.ledger, r.secrets.trust.TokenKeys, r.secrets.trust
 	if r.isMember() {
 		c.NodeID, c.Provision = r.node.ID(), r.personalProjects()

@@ -12,7 +12,8 @@ import (
 // their first run would fill it with layers that no client pulls.
 func (r *registry) openMirrors(context.Context) error {
 	mirrors := mirror.New(mirror.Config{
-		Ledger: r.ledger, Log: r.log, Remote: r.outbound.remotes.Client, HasUser: r.auth.HasUser, ReadOnly: r.cfg.ReadOnly(),
+		Ledger: r.ledger, Log: r.log, Remote: r.outbound.remotes.Client, ReadOnly: r.cfg.ReadOnly(),
+		HasUser: r.auth.HasUser, Sources: r.auth.Sources,
 		Into: func(repository string, by *metav1.Envelope) mirror.Pusher {
 			return r.oci.Pusher().Into(repository, apipush.Caller{Envelope: by})
 		},

@@ -42,9 +42,14 @@ type objectFixture struct {
 	server *httptest.Server
 	// user makes the calls, and removed is missing from the htpasswd file.
 	user, removed string
+	// login replaces user if it has a subject.
+	login policy.Identity
 }
 
 func (f *objectFixture) Authorize(*http.Request, ...policy.Access) (policy.Identity, error) {
+	if f.login.Subject != "" {
+		return f.login, nil
+	}
 	return policy.Identity{Name: "user:" + f.user, Subject: "user:" + f.user, Method: "htpasswd"}, nil
 }
 
@@ -291,6 +296,20 @@ func TestMirrorsAndWebhooksChangeInPlace(t *testing.T) {
 		}
 	}
 	f.wantProblem(strings.Replace(request("r*", "", ""), "events: true", "pull: true", 1), "rule.pull", "another name")
+}
+
+func TestRobotTakesOverTheObjectsOfAnEndedSignOn(t *testing.T) {
+	const request = `objects {name: "team/far" remote {url: "far.test"}} objects {name: "team/ci" webhook {url {value: "https://ci.test"}}}
+		objects {name: "team/dr" mirror {rule {repositories: "team/**" remote: "team/far" events: true}}}`
+	f := newObjectFixture(t)
+	f.Do(`apply_policy {revision: 1 sections: ["rules", "robots"] policy {robots {name: "git"}
+		rules {name: "root" who: ["user:ann", "robot:git"] role: "admin" repositories: "**"}}}`)
+	f.Do(`note_account {subject: "user:ann" account {source: "corp" id: "1"}}`)
+	f.login = policy.Identity{Subject: "user:ann", Source: "corp", Method: policy.MethodOIDC}
+	f.view(func(v *meta.View) { f.login.Issued = meta.LoginGeneration(v.Access().Account("user:ann")) })
+	f.apply(request)
+	f.login = policy.Identity{Subject: "robot:git", Method: "robot"}
+	f.wantChanges(request, "team/dr UPDATE [creator], team/ci UPDATE [creator]")
 }
 
 func TestRulesOfOtherSourcesAndProjectsAreKept(t *testing.T) {

@@ -1,0 +1,44 @@
+package meta
+
+import (
+	"encoding/binary"
+	"math"
+	"strings"
+
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+// A trust mapping names an entry of auth.oidc, but its claims identify a workload only at one URL. Since version 12, each change of
+// an entry's URL is therefore recorded with the policy revision, which shows the URL that a mapping was written for.
+
+// IssuerSetting starts the name of a security setting that holds the URL of an issuer for workloads. The issuer's name follows.
+const IssuerSetting = "the issuer of auth.oidc."
+
+// issuerKey returns the prefix of an issuer's records. Each adds a policy revision, and holds a NamedSetting.
+func issuerKey(name string) []byte { return addName(nameKey(nil, rangeExternalID, "issuer URL"), name) }
+
+// IssuerURL returns the URL that an issuer had when a policy revision was applied, or "" if none is recorded. It leaves a store error
+// to View.Err.
+func (a Access) IssuerURL(name string, revision uint64) string {
+	prefix, row := issuerKey(name), &metav1.NamedSetting{}
+	a.r.scan(prefix, nil, func(k, value []byte) bool {
+		return binary.BigEndian.Uint64(k[len(prefix):]) < revision && a.r.decode(k, value, row)
+	})
+	return row.GetValue()
+}
+
+// recordIssuers records the URLs that the leader's settings change. An issuer's first URL also applies to all earlier revisions.
+func (t cluster) recordIssuers(settings *metav1.Settings) {
+	for _, s := range settings.GetSecurity() {
+		name, isIssuer := strings.CutPrefix(s.GetName(), IssuerSetting)
+		if !isIssuer || t.tx.system.GetVersion() < version12 {
+			continue
+		}
+		switch last := t.tx.access().IssuerURL(name, math.MaxUint64); {
+		case last == "":
+			t.tx.put(binary.BigEndian.AppendUint64(issuerKey(name), 0), s)
+		case last != s.GetValue():
+			t.tx.put(binary.BigEndian.AppendUint64(issuerKey(name), t.tx.rules.Policy().GetRevision()), s)
+		}
+	}
+}
