@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
@@ -73,6 +74,8 @@ type autopilotDelegate struct {
 	lastStats map[string]autopilot.ServerStats
 	// leaving holds whether each member reported in its last response that it is leaving.
 	leaving map[string]bool
+	// lowSince has the members that were low on disk space in their last response, and when they first reported that.
+	lowSince map[string]time.Time
 	// order lists the members in configuration order, which is the order in which they joined.
 	order []string
 	// tolerance is the failure tolerance that NotifyState last saw. It is negative at first.
@@ -90,6 +93,7 @@ func (v *voterJob) run(ctx context.Context, l Leadership) error {
 		lastOutage:  map[string]time.Time{},
 		lastStats:   map[string]autopilot.ServerStats{},
 		leaving:     map[string]bool{},
+		lowSince:    map[string]time.Time{},
 		tolerance:   -1,
 	}
 	p.report = func() {
@@ -161,6 +165,7 @@ func (d *autopilotDelegate) syncMembers(c raft.Configuration) {
 	}
 	d.lastContact = lastContact
 	maps.DeleteFunc(d.lastOutage, func(id string, _ time.Time) bool { return lastContact[id].IsZero() })
+	maps.DeleteFunc(d.lowSince, func(id string, _ time.Time) bool { return lastContact[id].IsZero() })
 	maps.DeleteFunc(d.leaving, func(id string, _ bool) bool { return lastContact[id].IsZero() })
 	maps.DeleteFunc(d.lastStats, func(id string, _ autopilot.ServerStats) bool { _, member := lastContact[id]; return !member })
 }
@@ -216,6 +221,12 @@ func (d *autopilotDelegate) fetchStats(ctx context.Context, id string) (stats *a
 	defer d.mu.Unlock()
 	d.lastContact[id], d.lastStats[id] = time.Now(), s
 	d.leaving[id] = h.GetLeaving()
+	if h.GetLowOnSpace() {
+		d.lowSince[id] = cmp.Or(d.lowSince[id], time.Now())
+		delete(d.lastStats, id) // heartbeats do not show when space is available again
+	} else {
+		delete(d.lowSince, id)
+	}
 	return &s, true
 }
 
@@ -241,6 +252,15 @@ func (d *autopilotDelegate) isLeaving(id string) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.leaving[id]
+}
+
+// lowOnSpace reports whether the member is low on disk space, and whether that has lasted long enough to replace it as a voter.
+// The leader is never replaced: it first transfers leadership.
+func (d *autopilotDelegate) lowOnSpace(id string) (low, replaceable bool) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	since, low := d.lowSince[id]
+	return low, low && id != d.id && time.Since(since) >= d.cfg.DeadReplace
 }
 
 // sinceContact returns the time since a member last responded.
@@ -304,14 +324,16 @@ func (d *autopilotDelegate) candidates(s *autopilot.State) []candidate {
 	var all []candidate
 	regions := d.roster.regions()
 	for id, m := range s.Servers {
+		low, replaceable := d.lowOnSpace(string(id))
 		all = append(all, candidate{
 			id:         string(id),
 			region:     regions[string(id)],
 			voter:      m.HasVotingRights(),
 			leader:     m.State == autopilot.RaftLeader,
-			healthy:    m.Health.Healthy,
-			ready:      m.Health.IsStable(now, wait) && !d.isLeaving(string(id)),
-			dead:       d.isDead(string(id)),
+			healthy:    m.Health.Healthy && !low,
+			ready:      m.Health.IsStable(now, wait) && !low && !d.isLeaving(string(id)),
+			dead:       d.isDead(string(id)) || replaceable,
+			responds:   m.Stats.LastContact >= 0,
 			expired:    d.isDead(string(id)) && d.health.absences.exceeds(string(id), d.cfg.DeadForget),
 			superseded: d.supersededBy(string(id)) != "",
 			since:      m.Health.StableSince,

@@ -76,7 +76,7 @@ func (h *handover) findProblem() error {
 func (h *handover) attempt(ctx context.Context, problem error) bool {
 	members := h.health.members(ctx, h.id)
 	i := slices.IndexFunc(members, func(m Member) bool {
-		return m.Voter && !m.Leader && m.followsLeader() && m.Lag <= maxHealthyLag && !m.LowOnSpace && !m.lacksStore
+		return m.Voter && !m.Leader && m.isHealthy() && !m.lacksStore
 	})
 	if i < 0 {
 		return false

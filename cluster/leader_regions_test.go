@@ -178,7 +178,7 @@ func TestRemovedVoterIsReplacedFromItsRegion(t *testing.T) {
 		nodes := formRegions(t, "abcac", asIs)
 		leader, _ := leaderOf(t, nodes)
 		eventually(t, "the replacement is in the same region", func() error {
-			spare, err := leader.removal.plan(t.Context(), leader.raft.configuration().Servers, nodes[2].id, false)
+			spare, err := leader.removal.plan(t.Context(), nodes[2].id, false)
 			if err == nil && spare != nodes[4].id {
 				return fmt.Errorf("it is %q", spare)
 			}

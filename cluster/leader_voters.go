@@ -19,12 +19,14 @@ type candidate struct {
 	voter, leader bool
 	// region is empty if the address book has none for the member.
 	region string
-	// healthy is true if the member responds, has contact with the leader and keeps up with the log.
+	// healthy is true if the member responds, has disk space and contact with the leader, and keeps up with the log.
 	healthy bool
 	// ready is true if the member has been healthy long enough to be promoted, and is not leaving.
 	ready bool
-	// dead is true if the member has been unreachable long enough to be replaced as a voter.
+	// dead is true if the member has been unreachable or low on disk space long enough to be replaced as a voter.
 	dead bool
+	// responds is true if the member has responded to the last query.
+	responds bool
 	// expired is true if the member is dead, and has been unreachable for Config.DeadForget.
 	expired bool
 	// superseded is true if a node with the same name has replaced the member, which will never return.
@@ -104,10 +106,12 @@ func (c candidate) rank() int {
 		return 2 // it may only be restarting
 	case !c.voter:
 		return 3
+	case c.responds:
+		return 4 // it is low on space, but may still be part of the quorum
 	case !c.expired:
-		return 4
-	default:
 		return 5
+	default:
+		return 6
 	}
 }
 

@@ -152,7 +152,7 @@ func (j *joinReadiness) memberViews(ctx context.Context) ([]memberView, uint64) 
 			region:  regionOf(m.Node),
 			voter:   s.Suffrage == raft.Voter,
 			leader:  id == leader,
-			healthy: m.followsLeader() && m.Lag <= maxHealthyLag,
+			healthy: m.isHealthy(),
 		})
 	}
 	if p := j.dir.currentIdentity().Pledge; p != nil {
@@ -187,7 +187,7 @@ func pendingVoterChange(members []memberView, self string, limit int) string {
 	})
 	unreachable := ""
 	if len(demote) > 0 {
-		unreachable = " Unreachable: " + formatMembers(members, demote) + "."
+		unreachable = " Unreachable or low on space: " + formatMembers(members, demote) + "."
 	}
 	switch {
 	case slices.Contains(promote, self) && unreachable != "":

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"sync"
 
 	"github.com/hashicorp/raft"
 
@@ -20,7 +19,6 @@ type removal struct {
 	id          string
 	log         *slog.Logger
 	raft        *raftHandle
-	applied     func() uint64
 	roster      *roster
 	health      *memberHealth
 	leaderCalls *leaderCalls
@@ -49,7 +47,7 @@ func (r *removal) removeOnLeader(ctx context.Context, req *clusterv1.RemoveReque
 	if err != nil {
 		return "", err
 	}
-	spare, err := r.plan(ctx, r.raft.configuration().Servers, id, req.GetForce())
+	spare, err := r.plan(ctx, id, req.GetForce())
 	checkOnly := req.GetDryRun() && !req.GetDemote()
 	if err != nil || checkOnly {
 		return id, err
@@ -95,20 +93,19 @@ func (r *removal) handOver(ctx context.Context, id, spare string) error {
 
 // plan checks that the member can be removed safely. It returns a healthy non-voter to promote first, if there is one,
 // preferably from the member's region.
-func (r *removal) plan(ctx context.Context, servers []raft.Server, id string, force bool) (spare string, err error) {
-	isHealthy := r.healthyMembers(ctx, servers)
+func (r *removal) plan(ctx context.Context, id string, force bool) (spare string, err error) {
 	var left, healthy, all, up int
 	voter := false
 	regions := r.roster.regions()
-	for _, s := range servers {
-		isTarget, ok := string(s.ID) == id, isHealthy[string(s.ID)]
+	for _, m := range r.health.membersWithin(ctx, r.id, healthTimeout) {
+		isTarget, ok := m.GetId() == id, m.isHealthy()
 		switch {
-		case s.Suffrage != raft.Voter && !isTarget && ok:
-			closer := regions[string(s.ID)] == regions[id] && regions[spare] != regions[id]
+		case !m.Voter && !isTarget && ok && !m.leaving && !m.lacksStore:
+			closer := regions[m.GetId()] == regions[id] && regions[spare] != regions[id]
 			if spare == "" || closer {
-				spare = string(s.ID)
+				spare = m.GetId()
 			}
-		case s.Suffrage == raft.Voter:
+		case m.Voter:
 			all, voter = all+1, voter || isTarget
 			if ok {
 				up++
@@ -145,35 +142,13 @@ func checkRemoval(id string, before, left, healthy int, force bool) error {
 	case left == 0:
 		return reject("node %s is the last voter and cannot be removed; to shut the cluster down, stop its nodes", id)
 	case after < 0 && !force:
-		return reject("without node %s only %d of %d voters are reachable, fewer than a majority: writes would stop; "+
-			"bring the others back first, or force the removal", id, healthy, left).See("force")
+		return reject("without node %s only %d of %d voters are reachable and have disk space, fewer than a majority: "+
+			"writes would stop; repair the others first, or force the removal", id, healthy, left).See("force")
 	case before > 0 && after == 0 && !force:
 		return reject("without node %s the cluster tolerates no further voter failure (%d voters are left): "+
 			"add another node first, or force the removal", id, left).See("force")
 	}
 	return nil
-}
-
-// healthyMembers reports for each member whether it responds and keeps up with the log. A non-voter that is leaving or lacks the
-// store is reported as unhealthy, because it cannot replace a voter.
-func (r *removal) healthyMembers(ctx context.Context, servers []raft.Server) map[string]bool {
-	ctx, cancel := context.WithTimeout(ctx, healthTimeout)
-	defer cancel()
-	healthy := make(map[string]bool, len(servers))
-	applied := r.applied()
-	var mu sync.Mutex
-	var wg sync.WaitGroup
-	for _, s := range servers {
-		wg.Go(func() {
-			h, err := r.health.fetch(ctx, string(s.ID))
-			unsuitable := (h.GetLeaving() || h.GetLacksStore()) && s.Suffrage != raft.Voter
-			mu.Lock()
-			defer mu.Unlock()
-			healthy[string(s.ID)] = err == nil && !unsuitable && h.GetApplied()+maxHealthyLag >= applied
-		})
-	}
-	wg.Wait()
-	return healthy
 }
 
 // remove implements Node.Remove.

@@ -203,6 +203,11 @@ func fetchHealth(ctx context.Context, peer clusterv1.NodeServiceClient, req *clu
 
 // members queries all members concurrently, for at most statusTimeout or distantStatusTimeout.
 func (h *memberHealth) members(ctx context.Context, leader string) []Member {
+	return h.membersWithin(ctx, leader, statusTimeout)
+}
+
+// membersWithin is like members, with another timeout for the members in this node's region.
+func (h *memberHealth) membersWithin(ctx context.Context, leader string, nearTimeout time.Duration) []Member {
 	book := map[string]*metav1.Node{}
 	for _, m := range h.roster.nodes() {
 		book[m.GetId()] = m
@@ -216,7 +221,7 @@ func (h *memberHealth) members(ctx context.Context, leader string) []Member {
 		if m.Node == nil {
 			m.Node = &metav1.Node{Id: string(s.ID)}
 		}
-		timeout := statusTimeout
+		timeout := nearTimeout
 		if m.GetRegion() != book[h.id].GetRegion() {
 			timeout = distantStatusTimeout
 		}

@@ -100,28 +100,34 @@ func (n *Node) Status(ctx context.Context) Status {
 
 // toleranceOf returns Status.FailureTolerance. A voter that is low on space is part of the quorum, but cannot replace the leader.
 func toleranceOf(members []Member, hasLeader bool) int {
-	healthy, low, all := 0, 0, 0
+	up, electable, all := 0, 0, 0
 	for _, m := range members {
 		if !m.Voter {
 			continue
 		}
 		all++
 		if m.followsLeader() || (!hasLeader && m.Reachable) {
-			healthy++
-			if m.LowOnSpace {
-				low++
-			}
+			up++
+		}
+		if m.isElectable() {
+			electable++
 		}
 	}
-	if failureTolerance(healthy, all) < 0 {
+	if failureTolerance(up, all) < 0 {
 		return -1
 	}
-	return max(failureTolerance(healthy-low, all), 0)
+	return max(failureTolerance(electable, all), 0)
 }
 
-// followsLeader reports whether the member responds and has recent contact with the leader. A voter without contact, such
-// as one with a full disk, does not add to the failure tolerance.
+// followsLeader reports whether the member responds and has recent contact with the leader.
 func (m Member) followsLeader() bool { return m.Reachable && m.Heard >= 0 && m.Heard < maxReadyAge }
+
+// isElectable reports whether the member, as a voter, adds to the failure tolerance. Contact with the leader is not enough: a node with
+// a full disk still applies entries, but rejects heartbeats and votes.
+func (m Member) isElectable() bool { return m.followsLeader() && !m.LowOnSpace }
+
+// isHealthy reports whether a change of the voters or of the leader may rely on the member.
+func (m Member) isHealthy() bool { return m.isElectable() && m.Lag <= maxHealthyLag }
 
 // Started reports whether the state was confirmed fresh since the node started. It does not wait for a new node's
 // promotion.

@@ -14,3 +14,20 @@ func TestVotersWithLittleSpaceKeepTheQuorumButAreNoSpares(t *testing.T) {
 		}
 	}
 }
+
+func TestVotersWithoutLeaderContactAddNoTolerance(t *testing.T) {
+	// A voter is healthy (h), responds without recent contact with a leader (s), or is down (d).
+	for voters, want := range map[string]int{"hhh": 1, "hhs": 0, "sss": 0, "sdd": -1} {
+		var members []Member
+		for _, state := range voters {
+			m := Member{Voter: true, Reachable: state != 'd'}
+			if state == 's' {
+				m.Heard = maxReadyAge
+			}
+			members = append(members, m)
+		}
+		if got := toleranceOf(members, false); got != want {
+			t.Errorf("%s: got %d, want %d", voters, got, want)
+		}
+	}
+}

@@ -52,7 +52,7 @@ func (n *Node) assembleLedger(cfg *Config) {
 // assembleMembers creates the components that track and change membership.
 func (n *Node) assembleMembers(cfg *Config) {
 	n.leaderCalls = &leaderCalls{self: n.id, leaders: n.leaders, peers: n.peers}
-	n.removal = &removal{id: n.id, log: n.log, raft: n.raft, applied: n.applied, roster: n.roster,
+	n.removal = &removal{id: n.id, log: n.log, raft: n.raft, roster: n.roster,
 		health: n.health, leaderCalls: n.leaderCalls, term: n.term, transfer: n.transfer, ledger: n,
 		changing: make(chan struct{}, 1)}
 	n.admission = &admission{id: n.id, cfg: cfg, log: n.log, dir: n.dir, raft: n.raft, roster: n.roster,

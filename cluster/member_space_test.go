@@ -1,0 +1,106 @@
+package cluster
+
+import (
+	"fmt"
+	"slices"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/pontoon-registry/pontoon/meta"
+)
+
+// The free bytes of a disk in formWithDisks.
+const roomyDisk, lowDisk, fullDisk = 500 * mib, 80 * mib, 10 * mib
+
+// formWithDisks forms a cluster whose spares come last. setFree changes the free bytes of nodes, and waits until they have noticed.
+func formWithDisks(t testing.TB, voting, spares int) (nodes []*testNode, setFree func(int64, ...*testNode)) {
+	var free sync.Map
+	configure := func(c *Config) {
+		dir := c.DataDir
+		c.MinFree, c.DeadReplace, c.DeadForget = 100*mib, 5*time.Second, 12*time.Second
+		c.FreeSpace = func(string) (int64, error) {
+			bytes, _ := free.LoadOrStore(dir, int64(roomyDisk))
+			return bytes.(int64), nil
+		}
+	}
+	nodes, _ = formWith(t, voting, &testMark{}, func(_ int, c *Config) { configure(c) }, func(*Node) {})
+	for range spares {
+		nodes = append(nodes, startJoining(t, nodes[0], configure))
+	}
+	awaitMembers(t, nodes[:voting], nodes[voting:])
+	return nodes, func(bytes int64, changed ...*testNode) {
+		for _, n := range changed {
+			free.Store(n.cfg.DataDir, bytes)
+		}
+		<-time.After(2 * spaceInterval)
+	}
+}
+
+// wantVoters checks the voters in the configuration of the first node. Unlike awaitMembers, it accepts unready nodes.
+func wantVoters(t testing.TB, want ...*testNode) {
+	t.Helper()
+	got := voters(want[0].raft.configuration())
+	for _, n := range want {
+		if len(got) != len(want) || !slices.Contains(got, n.id) {
+			t.Fatalf("got the voters %v, want %d with %s", got, len(want), n.id)
+		}
+	}
+}
+
+func TestLeaveDoesNotRelyOnNodesWithAFullDisk(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct{ voters, spares int }{{5, 0}, {3, 1}} {
+		t.Run(fmt.Sprintf("%d+%d", c.voters, c.spares), func(t *testing.T) {
+			simulated(t, func(t testing.TB) {
+				nodes, setFree := formWithDisks(t, c.voters, c.spares)
+				_, followers := leaderOf(t, nodes[:c.voters])
+				full := slices.Concat(followers[2:], nodes[c.voters:])
+				setFree(fullDisk, full...)
+				if err := followers[0].PrepareLeave(t.Context(), false, operator()); meta.KindOf(err) != preconditionKind {
+					t.Fatalf("got %v, want a rejection", err)
+				}
+				if _, err := followers[0].removal.remove(t.Context(), full[0].id, false, true, operator()); err != nil {
+					t.Errorf("a full node cannot be removed: %v", err)
+				}
+			})
+		})
+	}
+}
+
+func TestSpareReplacesAVoterWithAFullDisk(t *testing.T) {
+	t.Parallel()
+	simulated(t, func(t testing.TB) {
+		nodes, setFree := formWithDisks(t, 3, 1)
+		leader, followers := leaderOf(t, nodes[:3])
+		full, other, spare := followers[0], followers[1], nodes[3]
+		setFree(fullDisk, full, spare)
+		<-time.After(leader.cfg.DeadForget)
+		wantVoters(t, leader, other, full)
+
+		setFree(roomyDisk, spare)
+		<-time.After(leader.cfg.DeadForget)
+		wantVoters(t, leader, other, spare)
+		if _, member := suffrageOf(leader.raft.configuration(), full.id); !member {
+			t.Error("the full node was removed")
+		}
+		other.halt(t)
+		roundTrip(t, leader, spare, "without two nodes:1")
+	})
+}
+
+func TestSpareReplacesADeadVoterBeforeAVoterWithLittleSpace(t *testing.T) {
+	t.Parallel()
+	simulated(t, func(t testing.TB) {
+		nodes, setFree := formWithDisks(t, 3, 1)
+		leader, followers := leaderOf(t, nodes[:3])
+		low, dead, spare := followers[0], followers[1], nodes[3]
+		setFree(lowDisk, low, spare)
+		roundTrip(t, leader, low, "low:1")
+		dead.halt(t)
+		<-time.After(leader.cfg.DeadReplace)
+		setFree(roomyDisk, spare)
+		<-time.After(leader.cfg.DeadReplace)
+		wantVoters(t, leader, low, spare)
+	})
+}
