@@ -82,8 +82,8 @@ func (r *registry) components(kind scope) []component {
 		// Monitoring and listeners.
 		{onBoth, r.openHealth, nil},
 		{onBoth, r.registerMetrics, func() { r.addNodeJob(untilShutdown, "traces", r.process.tracing.Run) }},
-		{onMember, r.registerMemberMetrics, nil},
 		{onMember, r.openStatus, nil},
+		{onMember, r.registerMemberMetrics, nil},
 		{onMember, r.openDoctor, nil},
 		{onBoth, r.configureServer, func() { r.addNodeJob(untilShutdown, "settings", r.watchOwnSettings) }},
 		{onMember, r.openDenials, nil},

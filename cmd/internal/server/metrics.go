@@ -9,7 +9,9 @@ import (
 	"github.com/pontoon-registry/pontoon/api/metrics"
 	"github.com/pontoon-registry/pontoon/cluster"
 	"github.com/pontoon-registry/pontoon/cmd/internal/jobs"
+	"github.com/pontoon-registry/pontoon/cmd/internal/recovery/verification"
 	"github.com/pontoon-registry/pontoon/meta"
+	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 )
 
 // scrapeTimeout limits each query that a metrics scrape makes of the node.
@@ -72,7 +74,7 @@ func (r *registry) nodeStats() metrics.NodeStats {
 		Panics:            s.Panics,
 		LeaderSilence:     r.node.Silence(),
 		Voters:            countVoters(s),
-		FailureTolerance:  s.FailureTolerance,
+		FailureTolerance:  r.toleranceWithLinks(context.WithoutCancel(ctx), s), // BrokenLinks has a longer timeout.
 		PublicCertificate: r.listener.server.CertificateExpiry(),
 	}
 	if t := r.node.Trust(); t != nil {
@@ -81,6 +83,19 @@ func (r *registry) nodeStats() metrics.NodeStats {
 		}
 	}
 	return withDiskStats(stats, r.node.Space())
+}
+
+// toleranceWithLinks returns the failure tolerance of s, lowered for voters that cannot reach each other, as in `pontoon status`.
+func (r *registry) toleranceWithLinks(ctx context.Context, s cluster.Status) int {
+	if s.FailureTolerance <= 0 {
+		return s.FailureTolerance
+	}
+	status := &adminv1.GetStatusResponse{
+		Cluster: &adminv1.ClusterStatus{FailureTolerance: int32(s.FailureTolerance)},
+		Members: membersToProto(s.Members),
+	}
+	verification.ApplyLinks(status, r.status.jobs.BrokenLinks(ctx, status.GetMembers()))
+	return int(status.GetCluster().GetFailureTolerance())
 }
 
 // projectSizes yields the stored bytes of each project. It reads the local state, because a scrape must not wait for a

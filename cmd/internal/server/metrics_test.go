@@ -1,0 +1,63 @@
+package server
+
+import (
+	"context"
+	"log/slog"
+	"os"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"google.golang.org/grpc"
+
+	"github.com/pontoon-registry/pontoon/cmd/config"
+	checkupv1 "github.com/pontoon-registry/pontoon/proto/pontoon/checkup/v1"
+)
+
+// isolatedPeer is a connection to a node that reports all its pings as failed.
+type isolatedPeer struct{ grpc.ClientConnInterface }
+
+func (p isolatedPeer) Invoke(ctx context.Context, method string, req, res any, opts ...grpc.CallOption) error {
+	err := p.ClientConnInterface.Invoke(ctx, method, req, res, opts...)
+	if list, ok := req.(*checkupv1.ListJobsRequest); ok {
+		res.(*checkupv1.ListJobsResponse).Unreachable = list.GetPing()
+	}
+	return err
+}
+
+func TestABrokenLinkLowersTheToleranceMetric(t *testing.T) {
+	if testing.Short() {
+		t.Skip("starts nodes: make test has it")
+	}
+	dir, addresses := socketDir(t), freeAddresses(t, 6)
+	gossip, peers := addresses[:3], addresses[3:]
+	must(t, config.WriteSecret(dir+"/secret"))
+	must(t, os.Mkdir(dir+"/store", 0o700))
+	var broken atomic.Bool
+	var nodes []*registry
+	for i, name := range []string{"a", "b", "c"} {
+		c := parseConfig(t, strings.NewReplacer("DIR", dir, "NAME", name).Replace(memberConfig), "REGISTRY_HTTP_DRAIN_DELAY=0s",
+			"REGISTRY_CLUSTER_JOIN="+strings.Join(gossip, ","), "REGISTRY_CLUSTER_GOSSIP_ADDR="+gossip[i], "REGISTRY_CLUSTER_ADDR="+peers[i])
+		r, err := open(t.Context(), c.Config, testProcess(), slog.New(slog.DiscardHandler))
+		must(t, err)
+		dial := r.status.jobs.Dial
+		r.status.jobs.Dial = func(id string) (grpc.ClientConnInterface, error) {
+			conn, err := dial(id)
+			if broken.Load() {
+				return isolatedPeer{conn}, err
+			}
+			return conn, err
+		}
+		stopped := make(chan error, 1)
+		go func() { stopped <- r.run(t.Context()) }()
+		t.Cleanup(func() { must(t, <-stopped) })
+		nodes = append(nodes, r)
+	}
+	for _, r := range nodes {
+		waitFor(t, "one node may fail", func() bool { return r.nodeStats().FailureTolerance == 1 })
+	}
+	broken.Store(true)
+	for _, r := range nodes {
+		waitFor(t, "no node may fail", func() bool { return r.nodeStats().FailureTolerance == 0 })
+	}
+}
