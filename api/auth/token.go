@@ -201,7 +201,8 @@ func (a *Authenticator) byToken(token string) (*login, error) {
 		l.Unrecorded, l.Groups = v.Unrecorded, v.Groups
 	}
 	now := time.Now()
-	if early := v.NotBefore.Time().Sub(now); early > Leeway {
+	// The issuing node's clock may be as far ahead as the expiry allows it to be behind.
+	if early := v.NotBefore.Time().Sub(now); early > a.cfg.TokenLifetime+Leeway {
 		return nil, unauthenticated("the token is not valid for another %v: the clocks of the nodes differ", early.Round(time.Second))
 	}
 	if now.Sub(v.Expiry.Time()) > Leeway {

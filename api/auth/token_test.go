@@ -105,6 +105,15 @@ func TestInvalidTokensAreRejectedWithReason(t *testing.T) {
 	}
 }
 
+func TestIssuerClockMayBeAheadByTheTokenLifetime(t *testing.T) {
+	d := newLedger(t, someRules).newNode(t, "n1")
+	issuedIn := func(ahead time.Duration) string {
+		return "Bearer " + signed(goodHeader, strings.Replace(goodClaims, "1000", fmt.Sprint(time.Now().Add(ahead).Unix()), 1), oldKey)
+	}
+	d.wantPull(issuedIn(15*time.Minute), "yes")
+	d.wantPull(issuedIn(20*time.Minute), "KIND_UNAUTHENTICATED", "clocks of the nodes differ")
+}
+
 func TestEveryKeyVerifiesAndTheFirstSigns(t *testing.T) {
 	d := newLedger(t, someRules).newNode(t, "n1")
 	before := d.bearer(basic("ann", "ann"))
