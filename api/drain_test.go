@@ -224,3 +224,14 @@ func TestAddressInUseErrorNamesSetting(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyAnUnavailableNodeAsksClientsToReconnect(t *testing.T) {
+	for status, want := range map[int]bool{http.StatusServiceUnavailable: true, http.StatusTooManyRequests: false, http.StatusOK: false} {
+		synctest.Test(t, func(t *testing.T) {
+			_, p := startPipes(t, func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(status) }, func(*Config) {})
+			if res, _ := getOn(t, dial(t, p), "/v2/"); res.Close != want {
+				t.Errorf("status %d: close is %v", status, res.Close)
+			}
+		})
+	}
+}

@@ -67,7 +67,8 @@ func (w *response) WriteHeader(status int) {
 		w.status, w.latency = status, time.Since(w.state.begin)
 		h := w.inner.Header()
 		h["Server-Timing"] = []string{w.state.timing.header(w.latency)}
-		if w.draining.Load() {
+		// A load balancer can send the client's retry to another node only on a new connection.
+		if w.draining.Load() || status == http.StatusServiceUnavailable {
 			h.Set("Connection", "close") // in HTTP/2, net/http sends GOAWAY instead
 		}
 	}
