@@ -17,7 +17,9 @@ type Call struct {
 	Took time.Duration
 	// Bytes is the number of bytes transferred, or 0 for actions that transfer none.
 	Bytes int64
-	Err   error
+	// UploadSize is the size that the upload had reached, for write, save, close and finish. It is set even if the call failed.
+	UploadSize int64
+	Err        error
 }
 
 // Observer is notified when a call completes. It must be fast and safe for concurrent use.
@@ -64,13 +66,13 @@ func (m *meter) Writer(ctx context.Context, a Attempt) (Writer, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &meteredWriter{Writer: w, m: m}, nil
+	return &meteredWriter{Writer: w, m: m, from: a.From.Size}, nil
 }
 
 func (m *meter) Finish(ctx context.Context, attempt Name, p Progress) (Finished, error) {
 	begin := time.Now()
 	f, err := m.Store.Finish(ctx, attempt, p)
-	m.observe("finish", begin, f.Size, err)
+	m.observer.Observe(Call{Action: "finish", Took: time.Since(begin), Bytes: f.Size, UploadSize: p.Size, Err: err})
 	return f, err
 }
 
@@ -163,10 +165,16 @@ func (r *meteredReader) Close() error {
 type meteredWriter struct {
 	Writer
 	m     *meter
+	from  int64 // the size of the upload before this attempt
 	took  time.Duration
 	bytes int64
 	err   error
 	ended bool
+}
+
+func (w *meteredWriter) observe(c Call) {
+	c.UploadSize = w.from + w.bytes
+	w.m.observer.Observe(c)
 }
 
 func (w *meteredWriter) Write(p []byte) (int, error) {
@@ -183,14 +191,14 @@ func (w *meteredWriter) Write(p []byte) (int, error) {
 func (w *meteredWriter) Save(ctx context.Context) (Progress, error) {
 	begin := time.Now()
 	p, err := w.Writer.Save(ctx)
-	w.m.observe("save", begin, 0, err)
+	w.observe(Call{Action: "save", Took: time.Since(begin), Err: err})
 	return p, err
 }
 
 func (w *meteredWriter) Close(ctx context.Context) (Progress, error) {
 	begin := time.Now()
 	p, err := w.Writer.Close(ctx)
-	w.m.observe("close", begin, 0, err)
+	w.observe(Call{Action: "close", Took: time.Since(begin), Err: err})
 	w.end()
 	return p, err
 }
@@ -207,6 +215,6 @@ func (w *meteredWriter) Abandon() {
 func (w *meteredWriter) end() {
 	if !w.ended {
 		w.ended = true
-		w.m.observer.Observe(Call{Action: "write", Took: w.took, Bytes: w.bytes, Err: w.err})
+		w.observe(Call{Action: "write", Took: w.took, Bytes: w.bytes, Err: w.err})
 	}
 }

@@ -24,6 +24,9 @@ import (
 //
 //	request rejected ─► probe ─► rejected too: unhealthy ─► the probe or a request succeeds: healthy
 //	                          └► accepted: unhealthy only after maxRejections rejected requests in a row
+//
+// A store or proxy may reject only large or multipart uploads. An accepted write that is smaller than a rejected one therefore
+// counts only as much as the probe.
 type storeHealth struct {
 	explain func(error) string
 	// probe checks that a push could write; see Store.probeWrite.
@@ -53,6 +56,8 @@ type accessHealth struct {
 	lastRejection time.Time
 	lastReason    string
 	lastSuccess   time.Time
+	// rejectedSize is the size of the largest upload among the rejections.
+	rejectedSize int64
 	// probeRejected records that the probe was rejected too, so a successful probe means that the problem is fixed.
 	probeRejected bool
 	// probeErr is the result of the last probe since the last success. It may also be a timeout.
@@ -82,11 +87,13 @@ func newStoreHealth(explain func(error) string, log *slog.Logger) *storeHealth {
 // Observe implements blobs.Observer.
 func (h *storeHealth) Observe(c blobs.Call) {
 	switch c.Action {
-	case "close", "finish":
-		h.record(&h.writes, c.Err)
-	case "writer", "write", "save": // these may not have reached the store, so only their errors count
+	case "finish":
+		h.recordSized(&h.writes, c.UploadSize, c.Err)
+	case "writer", "write", "save", "close":
 		if c.Err != nil {
-			h.record(&h.writes, c.Err)
+			h.recordSized(&h.writes, c.UploadSize, c.Err)
+		} else if c.Action == "close" { // the others may not have reached the store, and only finish proves a size
+			h.record(&h.writes, nil)
 		}
 	case "open", "read", "stat":
 		h.record(&h.reads, c.Err)
@@ -94,7 +101,10 @@ func (h *storeHealth) Observe(c blobs.Call) {
 }
 
 // record records the outcome of a real request.
-func (h *storeHealth) record(access *accessHealth, err error) {
+func (h *storeHealth) record(access *accessHealth, err error) { h.recordSized(access, 0, err) }
+
+// recordSized is like record, for a request of an upload that has reached size bytes.
+func (h *storeHealth) recordSized(access *accessHealth, size int64, err error) {
 	reason := ""
 	if err != nil {
 		reason = h.explain(err)
@@ -105,16 +115,24 @@ func (h *storeHealth) record(access *accessHealth, err error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if reason == "" {
-		h.setHealthy(access)
+		access.probeErr = nil
+		if size >= access.rejectedSize || access.anySuccessClears() {
+			h.setHealthy(access)
+		}
 		return
 	}
 	access.rejections, access.lastRejection = access.rejections+1, time.Now()
-	access.lastReason = reason
+	access.lastReason, access.rejectedSize = reason, max(access.rejectedSize, size)
 	if access.problem != "" || access.rejections >= maxRejections {
 		h.setUnhealthy(access, reason, err)
 		return
 	}
 	pace.Signal(h.wake)
+}
+
+// anySuccessClears reports whether even a small accepted write ends the rejections: they included the probe, or have not recurred.
+func (a *accessHealth) anySuccessClears() bool {
+	return a.probeRejected || time.Since(a.lastRejection) >= observationTTL
 }
 
 // setHealthy clears the problem of access. The caller must hold h.mu.
@@ -245,7 +263,7 @@ func (h *storeHealth) runProbe(ctx context.Context) {
 	case reason != "":
 		access.probeRejected = true
 		h.setUnhealthy(access, reason, err)
-	case access.probeRejected || time.Since(access.lastRejection) >= observationTTL:
+	case access.anySuccessClears():
 		h.setHealthy(access)
 	}
 	if access := &h.reads; access.problem != "" && time.Since(access.lastRejection) >= observationTTL {

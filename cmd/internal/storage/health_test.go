@@ -2,6 +2,7 @@ package storage
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"log/slog"
 	"strings"
@@ -11,6 +12,7 @@ import (
 	"time"
 
 	"github.com/pontoon-registry/pontoon/blobs"
+	"github.com/pontoon-registry/pontoon/blobs/mem"
 )
 
 // errForbidden affects all requests to the test's store, and errIsolated only one.
@@ -107,6 +109,69 @@ func TestHealthFollowsRequestsAndIgnoresIsolatedErrors(t *testing.T) {
 		call("close", nil)
 		p.checkProblem(t, "reads alone", "it rejects reads")
 	})
+}
+
+// sizeLimitedStore rejects one action, "close" or "finish", for uploads of more than one byte.
+type sizeLimitedStore struct {
+	blobs.Store
+	rejects string
+}
+
+func (s *sizeLimitedStore) Writer(ctx context.Context, a blobs.Attempt) (blobs.Writer, error) {
+	w, err := s.Store.Writer(ctx, a)
+	if s.rejects == "close" && a.Length > 1 {
+		return rejectedWriter{w}, err
+	}
+	return w, err
+}
+
+func (s *sizeLimitedStore) Finish(ctx context.Context, name blobs.Name, p blobs.Progress) (blobs.Finished, error) {
+	if s.rejects == "finish" && p.Size > 1 {
+		return blobs.Finished{}, errForbidden
+	}
+	return s.Store.Finish(ctx, name, p)
+}
+
+type rejectedWriter struct{ blobs.Writer }
+
+func (w rejectedWriter) Close(context.Context) (blobs.Progress, error) {
+	w.Abandon()
+	return blobs.Progress{}, errForbidden
+}
+
+func TestSmallWritesDoNotHideRejectedLayers(t *testing.T) {
+	for _, action := range []string{"close", "finish"} {
+		synctest.Test(t, func(t *testing.T) {
+			p, driver := newHealthFixture(t), &sizeLimitedStore{Store: mem.New(0)}
+			store := blobs.Meter(driver, p)
+			push := func(size int64) {
+				name := blobs.Name{Epoch: "e", Upload: strings.ToLower(rand.Text()), Attempt: "a"}
+				w, err := store.Writer(t.Context(), blobs.Attempt{Name: name, PartBase: 1, Length: size})
+				if err != nil {
+					t.Fatal(err)
+				}
+				w.Write(make([]byte, size))
+				if progress, err := w.Close(t.Context()); err == nil {
+					store.Finish(t.Context(), name, progress)
+				}
+			}
+			for end, repair := range map[string]func(){
+				"a large layer is accepted": func() { push(100) },
+				"the rejections have ended": func() { time.Sleep(observationTTL) },
+			} {
+				driver.rejects = action
+				for range maxRejections {
+					push(100)
+					push(1)
+					time.Sleep(2 * probeInterval)
+				}
+				p.checkProblem(t, action+" is rejected", "it rejects writes")
+				driver.rejects = ""
+				repair()
+				p.checkProblem(t, end, "")
+			}
+		})
+	}
 }
 
 func TestProbesAreInfrequent(t *testing.T) {
