@@ -16,8 +16,13 @@ import (
 // maxXMLDepth limits the nesting and the attributes of elements outside components, which the decoder keeps on a stack.
 const maxXMLDepth = 50
 
-// sourceProperty starts the names of the only properties that are used.
-const sourceProperty = "aquasecurity:trivy:Src"
+const (
+	// usedProperty is the common start of the only properties that are used.
+	usedProperty   = "aquasecurity:trivy:S"
+	sourceProperty = "aquasecurity:trivy:Src"
+	// schemaProperty is on the subject of each of Trivy's documents.
+	schemaProperty = "aquasecurity:trivy:SchemaVersion"
+)
 
 // component has the fields of a CycloneDX component that a search needs. See usedKeys.
 type component struct {
@@ -66,6 +71,8 @@ func (c *component) item() item {
 	release := ""
 	for _, property := range c.Properties {
 		switch property.Name {
+		case schemaProperty:
+			it.byTrivy = true
 		case sourceProperty + "Name":
 			it.source = string(property.Value)
 		case sourceProperty + "Version":

@@ -25,7 +25,7 @@ type contents struct {
 	hasSystem, hasVulnerabilities             bool
 	// hasSubject is true if one of the items is the document's subject.
 	hasSubject bool
-	// byTrivy is true if an item names its source package as only Trivy does.
+	// byTrivy is true if the document has Trivy's namespace or property, or names a source package as only Trivy does.
 	byTrivy bool
 }
 

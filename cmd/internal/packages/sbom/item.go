@@ -18,11 +18,12 @@ type item struct {
 	urls, licenses []string
 	// isSubject is true for the software that the document describes.
 	isSubject bool
+	byTrivy   bool
 }
 
 func (p *parser) addItem(it item) error {
 	it.kind = strings.ToLower(it.kind)
-	p.contents.byTrivy = p.contents.byTrivy || it.source != ""
+	p.contents.byTrivy = p.contents.byTrivy || it.byTrivy || it.source != ""
 	for _, purl := range it.urls {
 		if it.source == "" {
 			it.source, it.sourceVersion = upstreamOf(purl)

@@ -65,6 +65,12 @@ func (p *parser) parseMember(s jsonStream, key string) error {
 		p.Format = "spdx"
 	case "bomFormat":
 		p.Format = "cyclonedx"
+	case "documentNamespace":
+		var namespace lenientText
+		s.entry.begin(maxEntryValues)
+		err := s.Decode(&namespace)
+		p.addNamespace(string(namespace))
+		return err
 	case "packages":
 		return decodeEach(s, key, p.addSPDX)
 	case "hasExtractedLicensingInfos":

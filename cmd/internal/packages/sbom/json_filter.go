@@ -30,7 +30,7 @@ var usedKeys = keySet(`dsseEnvelope payload predicate Data
 	metadata component components type group name version purl licenses license id expression evidence vulnerabilities
 
 	packages versionInfo primaryPackagePurpose sourceInfo licenseConcluded licenseDeclared externalRefs referenceLocator
-	hasExtractedLicensingInfos licenseId
+	hasExtractedLicensingInfos licenseId documentNamespace
 
 	@context @graph @id @type spdxId element rootElement from to relationshipType externalIdentifier identifier
 	software_packageVersion software_packageUrl software_primaryPurpose software_sourceInfo simplelicensing_licenseExpression
@@ -48,7 +48,7 @@ func keySet(keys string) map[string]bool {
 }
 
 // jsonFilter replaces the values of unused keys with an empty list, so that neither their size nor their content can reject a document.
-// Of a list of properties, it keeps only the source package.
+// Of a list of properties, it keeps only those that start with usedProperty.
 type jsonFilter struct {
 	r io.Reader
 	// objects counts the top-level objects. The decoder cannot, because it stops at the payload of an envelope.
@@ -105,7 +105,7 @@ func (f *jsonFilter) collectProperty(c byte) {
 		}
 		return
 	}
-	if fits && bytes.Contains(f.property, []byte(sourceProperty)) {
+	if fits && bytes.Contains(f.property, []byte(usedProperty)) {
 		f.kept = append(f.kept, append(bytes.Clone(f.property), c))
 	}
 	f.property = f.property[:0]

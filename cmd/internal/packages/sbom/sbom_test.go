@@ -187,3 +187,21 @@ func FuzzParse(f *testing.F) {
 		}
 	})
 }
+
+func TestTrivyIsRecognizedWithoutADistribution(t *testing.T) {
+	const packages = `","packages":[{"name":"i","primaryPackagePurpose":"CONTAINER"},{"name":"a"}]}`
+	for document, want := range map[string]Extent{
+		`{"bomFormat":"CycloneDX","components":[{"name":"a"}],"metadata":{"component":{"name":"i","type":"container",
+			"properties":[{"name":"aquasecurity:trivy:SchemaVersion","value":"2"}]}}}`: WithoutPrograms,
+
+		`{"spdxVersion":"SPDX-2.3","documentNamespace":"http://trivy.dev/container_image/i` + packages:   WithoutPrograms,
+		`{"spdxVersion":"SPDX-2.3","documentNamespace":"https://anchore.com/syft/image/trivy` + packages: Complete,
+
+		"SPDXVersion: SPDX-2.3\nDocumentNamespace: http://aquasecurity.github.io/trivy/container_image/i\n" +
+			"PackageName: i\nPrimaryPackagePurpose: CONTAINER\nPackageName: a\n": WithoutPrograms,
+	} {
+		if got, err := Parse(strings.NewReader(document)); err != nil || got.Extent != want {
+			t.Errorf("%s: got %v, %v; want %v", document, got.Extent, err, want)
+		}
+	}
+}

@@ -37,6 +37,12 @@ func (p *parser) addSPDX(pkg *spdxPackage) error {
 	return p.addItem(it)
 }
 
+var trivyNamespace = regexp.MustCompile(`^https?://(trivy\.dev|aquasecurity\.github\.io/trivy)/`)
+
+func (p *parser) addNamespace(namespace string) {
+	p.contents.byTrivy = p.contents.byTrivy || trivyNamespace.MatchString(namespace)
+}
+
 // spdxLicense is a license that the document defines.
 type spdxLicense struct{ LicenseID, Name lenientText }
 
@@ -118,6 +124,8 @@ func (p *parser) parseTagValue(r io.Reader) error {
 			if err := p.addLicenseName(&spdxLicense{lenientText(licenseID), lenientText(value)}); err != nil {
 				return err
 			}
+		case tag == "DocumentNamespace":
+			p.addNamespace(value)
 		case tag == "Relationship":
 			p.contents.hasSubject = true
 		case fields[tag] != nil:

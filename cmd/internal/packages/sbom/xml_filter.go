@@ -121,5 +121,5 @@ func (f *xmlFilter) endElement() {
 func isUsedTag(tag []byte) bool {
 	name := tag[:max(0, bytes.IndexAny(tag, " \t\r\n/>"))]
 	name = name[bytes.LastIndexAny(name, "<:")+1:]
-	return usedElements[string(name)] || bytes.Contains(tag, []byte(sourceProperty))
+	return usedElements[string(name)] || bytes.Contains(tag, []byte(usedProperty))
 }
