@@ -67,7 +67,7 @@ func (r policyReview) warnings(removeInitial string) []string {
 		return strings.HasPrefix(word, policy.KindGroup) && !defined
 	}))
 	report("groups that are empty", namesOf(r.shown.GetGroups(), func(g *metav1.Group) bool { return len(g.GetMembers()) == 0 }))
-	report("patterns that match no repository now", filter(r.addedFirst(r.patterns()), r.matchesNothing))
+	report(noMatchWarning, filter(r.addedFirst(r.patterns()), r.matchesNothing))
 	report("rules by which anonymous may write, without any login", namesOf(r.shown.GetRules(), func(rule *metav1.Rule) bool {
 		return slices.Contains(rule.GetWho(), policy.Anonymous) && policy.RoleHas(rule.GetRole(), policy.Push)
 	}))
@@ -89,9 +89,7 @@ func (r policyReview) warnings(removeInitial string) []string {
 		namesOf(r.shown.GetRobots(), trustsAnyGitHubEvent))
 	out = append(out, r.limitWarnings(members)...)
 	report(regexpWarning, filter(slices.Concat(r.addedValues("tags"), r.addedValues("except_tags")), looksLikeRegexp.MatchString))
-	report("protections whose except_tags cover all of their tags", namesOf(r.shown.GetProtections(), func(p *metav1.Protection) bool {
-		return !r.pastDeadline() && !slices.ContainsFunc(p.GetTags(), func(tag string) bool { return policy.Protects(p, tag) })
-	}))
+	report(noTagWarning, namesOf(r.shown.GetProtections(), r.protectsNoTag))
 	report("protections of a delegated admin that you remove, or take over so that they can no longer change them",
 		r.changedProtections(r.isDelegated))
 	report("protections that are weakened or removed", weaker)
@@ -113,7 +111,29 @@ func (r policyReview) warnings(removeInitial string) []string {
 	return out
 }
 
-const regexpWarning = "tag patterns that look like regular expressions (a dot is literal, and * matches any text)"
+const (
+	regexpWarning  = "tag patterns that look like regular expressions (a dot is literal, and * matches any text)"
+	noMatchWarning = "patterns that match no repository now"
+	noTagWarning   = "protections whose except_tags cover all of their tags"
+)
+
+func (r policyReview) protectsNoTag(p *metav1.Protection) bool {
+	return !r.pastDeadline() && !slices.ContainsFunc(p.GetTags(), func(tag string) bool { return policy.Protects(p, tag) })
+}
+
+// ineffectiveWarnings reports why a project's protection may have no effect. A project without repositories is no mistake.
+func (r policyReview) ineffectiveWarnings(project string, p *metav1.Protection) (out []string) {
+	if unmatched := filter(without(p.GetRepositories(), []string{policy.ProjectPattern(project)}), r.matchesNothing); len(unmatched) > 0 {
+		out = append(out, noMatchWarning+": "+joinFirst(unmatched))
+	}
+	if suspect := filter(slices.Concat(p.GetTags(), p.GetExceptTags()), looksLikeRegexp.MatchString); len(suspect) > 0 {
+		out = append(out, regexpWarning+": "+joinFirst(suspect))
+	}
+	if len(p.GetExceptTags()) > 0 && r.protectsNoTag(p) {
+		out = append(out, noTagWarning+": "+project+"/"+p.GetName())
+	}
+	return out
+}
 
 func lostProtectionWarnings(tags []string) []string {
 	if len(tags) == 0 {

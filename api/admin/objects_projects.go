@@ -267,17 +267,15 @@ func (s projectService) writeImmutableTags(_ context.Context, p *objectPlan) err
 	const kind = metav1.ObjectKind_OBJECT_KIND_IMMUTABLE_TAGS
 	changes := slices.Concat(p.upserts(kind), p.deletions(kind))
 	p.runInBatches(changes, immutableTagsCommand)
+	review := policyReview{callerView: p.before, before: p.before.rules(), after: p.view.rules(), deadline: s.reviewDeadline()}
 	for _, c := range changes {
-		project, _ := splitObjectName(c.name)
-		spec := c.want.GetImmutableTags()
-		if suspect := filter(slices.Concat(spec.GetTags(), spec.GetExceptTags()), looksLikeRegexp.MatchString); len(suspect) > 0 {
-			p.warn(regexpWarning + ": " + joinFirst(suspect))
-		}
+		set := immutableTagsCommand(c).GetSetProjectProtection()
+		project := set.GetProject()
+		p.warn(review.ineffectiveWarnings(project, set.GetProtection())...)
 		if was, found := findByName(p.before.rules().ProjectPolicy(project).GetProtections(), c.name); found {
 			former = append(former, was)
 		}
 	}
-	review := policyReview{callerView: p.before, before: p.before.rules(), after: p.view.rules(), deadline: s.reviewDeadline()}
 	former = filter(former, review.isWeakened)
 	if len(former) > 0 {
 		p.warn(lostProtectionWarnings(review.unprotectedTags(former...))...)

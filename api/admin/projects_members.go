@@ -230,10 +230,6 @@ func (s projectService) SetProjectProtection(
 		c.Edit = metav1.EntryEdit_ENTRY_EDIT_CREATE
 	}
 	warnings, err := s.changeProtection(ctx, c, false)
-	suspect := filter(slices.Concat(c.Protection.GetTags(), c.Protection.GetExceptTags()), looksLikeRegexp.MatchString)
-	if len(suspect) > 0 {
-		warnings = append(warnings, regexpWarning+": "+joinFirst(suspect))
-	}
 	return &adminv1.SetProjectProtectionResponse{Warnings: warnings}, err
 }
 
@@ -268,6 +264,7 @@ func (s projectService) changeProtection(ctx context.Context, c *metav1.SetProje
 		if former != nil && review.isWeakened(former) {
 			warnings = lostProtectionWarnings(review.unprotectedTags(former))
 		}
+		warnings = append(warnings, review.ineffectiveWarnings(name, p)...)
 		return nil
 	}
 	err = s.changeProject(ctx, change)

@@ -64,7 +64,7 @@ func (s verdictService) SetExemption(ctx context.Context, req *adminv1.SetExempt
 	err := s.prepareException(ctx, c, row.GetRepositories(), e.GetDigest(), &row.Digest, func(v callerView) {
 		stored := proto.CloneOf(row)
 		stored.ByRegistryAdmin = v.rights.Allows(policy.Administer, policy.Everything)
-		out.Exemption = exemptionOf(v.View, stored)
+		out.Exemption, out.Warnings = exemptionOf(v.View, stored), v.otherPackageWarnings(row)
 	})
 	switch {
 	case err != nil:
@@ -75,6 +75,24 @@ func (s verdictService) SetExemption(ctx context.Context, req *adminv1.SetExempt
 		_, err = propose(ctx, s.ledger, c)
 	}
 	return out, err
+}
+
+// otherPackageWarnings reports an exemption whose vulnerability the first affected images have only in other packages.
+func (v callerView) otherPackageWarnings(e *metav1.Exemption) []string {
+	if e.GetPackage() == "" || e.GetUntil() == 0 {
+		return nil
+	}
+	began, q := time.Now(), meta.ImageQuery{Text: e.GetId()}
+	q.Pattern, q.Size, q.Spent = e.GetRepositories(), minExamined, func() bool { return time.Since(began) > searchTimeout }
+	page, _ := v.Browse(v.rights).Images(q, began.UnixNano()) // an ID that cannot be searched for causes no warning
+	var packages []string
+	for _, image := range page.Items {
+		packages = append(packages, mapped(image.Matches, meta.Match.GetPackage)...)
+	}
+	if len(packages) == 0 || slices.Contains(packages, e.GetPackage()) {
+		return nil
+	}
+	return []string{"the package must match exactly, but the vulnerability was found in other packages: " + joinFirst(distinct(packages))}
 }
 
 func (s verdictService) SetRevocation(ctx context.Context, req *adminv1.SetRevocationRequest) (*adminv1.SetRevocationResponse, error) {
