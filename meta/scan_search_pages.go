@@ -78,6 +78,8 @@ type SearchQuery struct {
 	Spent func() bool
 	// Tags, unless it is nil, receives the coverage of a page of Violations.
 	Tags *TagCoverage
+	// Untagged makes Violations treat each untagged image as a tag with an empty name.
+	Untagged bool
 }
 
 // TagCoverage counts the tags to which a policy applies. Unchecked are those among them that violate no rule, but whose scan or
@@ -121,25 +123,25 @@ func (v *View) usePrivateCache() { v.cache = &rowCache{} }
 // Violations returns a page of the tags that violate an admission rule at the wall time now, in the repositories that the
 // caller may pull from. item converts a tag, or returns false to skip it.
 func Violations[T any](b Browser, q SearchQuery, now int64, item func(repository string, tag TagItem) (T, bool)) (Page[T], error) {
-	var after []byte
-	if q.Token != "" {
-		repository, tag, _ := strings.Cut(q.Token, ":")
-		if ParseRepository(repository) != nil || ParseTag(tag) != nil {
-			return Page[T]{}, invalidSearchToken(q.Token)
-		}
-		after = tagKey(nil, repository, tag)[1:]
+	from, ok := parseImageToken(q.Token)
+	if !ok {
+		return Page[T]{}, invalidSearchToken(q.Token)
 	}
 	v, p := b.v, searchPage[T]{query: q}
 	// counted is the coverage so far, and listed that up to the last item, after which the next page may start.
 	var counted, listed TagCoverage
 	v.usePrivateCache()
-	b.scanPullable(rangeTag, q.Scope, after, func(repository string, rest, value []byte) (skip, more bool) {
-		tag := TagItem{string(rest[:len(rest)-1]), &metav1.Tag{}}
-		return !v.HasVerdictRules(repository), p.examine(repository+":"+tag.Name, func() (none T, _ bool) {
-			if !v.Gated(repository, tag.Name) || !v.decode(rest, value, tag.Tag) {
+	b.walkUnderRules(q, from, func(at TagCursor, image Image) bool {
+		return p.examine(at.Repository+":"+at.Tag, func() (none T, _ bool) {
+			var rulings []Ruling // errors are kept in v.err
+			if image.Untagged {
+				rulings, _ = v.RulingsByDigest(image.Repository, image.Digest, now)
+			} else if image.Tag != "" && v.Gated(image.Repository, image.Tag) {
+				rulings, _ = v.Rulings(image.Repository, image.Tag, image.Digest, now)
+			}
+			if len(rulings) == 0 {
 				return none, false
 			}
-			rulings, _ := v.Rulings(repository, tag.Name, Digest(tag.GetDigest()), now) // the error is kept in v.err
 			counted.Tags++
 			if !slices.ContainsFunc(rulings, func(r Ruling) bool { return r.Standing == Unmet }) {
 				if slices.ContainsFunc(rulings, func(r Ruling) bool { return r.Standing == Pending || r.Unscanned || r.outdated }) {
@@ -147,7 +149,8 @@ func Violations[T any](b Browser, q SearchQuery, now int64, item func(repository
 				}
 				return none, false
 			}
-			converted, found := item(repository, tag)
+			row := cmp.Or(v.tag(image.Repository, image.Tag), &metav1.Tag{Digest: image.Digest.Bytes()})
+			converted, found := item(image.Repository, TagItem{image.Tag, row})
 			if found && len(p.Items) < q.Size {
 				listed = counted
 			}
@@ -161,4 +164,40 @@ func Violations[T any](b Browser, q SearchQuery, now int64, item func(repository
 		*q.Tags = counted
 	}
 	return p.Page, v.err
+}
+
+func parseImageToken(token string) (at TagCursor, ok bool) {
+	at.Repository, at.Tag, ok = strings.Cut(token, ":")
+	isPosition := at.Tag == "" || strings.HasPrefix(at.Tag, digestCursor) || ParseTag(at.Tag) == nil
+	return at, token == "" || (ok && isPosition && ParseRepository(at.Repository) == nil)
+}
+
+// walkUnderRules calls each for the images after a cursor, in the pullable repositories that have admission rules, until it returns
+// false. In between, it passes positions with a zero Image, so that a search that finds no image can end in time.
+func (b Browser) walkUnderRules(q SearchQuery, at TagCursor, each func(TagCursor, Image) bool) {
+	set, more := TaggedImages, true
+	if q.Untagged {
+		set = ListedImages
+	}
+	visit := func(image Image) error {
+		more = more && each(at, image)
+		return nil
+	}
+	for repository := range b.pullableRepositories(q.Scope, at.Repository) {
+		if repository != at.Repository {
+			at = TagCursor{Repository: repository}
+			more = each(at, Image{})
+		}
+		isCurrent := func(name string) bool { return name == repository }
+		for more && b.v.HasVerdictRules(repository) {
+			done, err := b.v.WalkImages(&at, set, repository, isCurrent, maxSkipped, visit)
+			if done || err != nil || !isCurrent(at.Repository) { // the error is kept in v.err
+				break
+			}
+			more = more && each(at, Image{})
+		}
+		if !more {
+			return
+		}
+	}
 }

@@ -141,9 +141,9 @@ func (s securityService) ListViolations(ctx context.Context, req *adminv1.ListVi
 	out, now, filter := &adminv1.ListViolationsResponse{}, time.Now().UnixNano(), &adminv1.ListVerdictsRequest{Severity: req.GetSeverity()}
 	return out, s.search(ctx, req, func(v callerView, start startSearch, severity metav1.Severity) (readErr error) {
 		q := start()
-		q.Tags = &meta.TagCoverage{}
+		q.Tags, q.Untagged = &meta.TagCoverage{}, true
 		page, err := meta.Violations(v.Browse(v.rights), q, now, func(repository string, tag meta.TagItem) (*adminv1.TagVerdict, bool) {
-			line, err := tagVerdict(v.View, repository, tag.Name, meta.Digest(tag.GetDigest()), now)
+			line, err := listedVerdict(v.View, meta.Image{Repository: repository, Tag: tag.Name, Digest: meta.Digest(tag.GetDigest())}, now)
 			readErr = cmp.Or(readErr, err)
 			return line, matchesVerdictFilter(filter, severity, line)
 		})

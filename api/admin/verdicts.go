@@ -47,9 +47,8 @@ func (s verdictService) ListVerdicts(ctx context.Context, req *adminv1.ListVerdi
 	}
 	return out, viewAsCaller(ctx, s.ledger, in.name(), func(v callerView) error {
 		include := func(name string) bool { return in.covers(name) && v.rights.Allows(policy.Pull, name) }
-		each := func(image meta.Image) (err error) {
-			line, _ := tagSummary(v.View, image.Repository, image.Tag, image.Digest, now) // the View retains a storage error
-			line.Rulings, err = imageRulings(v.View, image, now)
+		each := func(image meta.Image) error {
+			line, err := listedVerdict(v.View, image, now)
 			keep := err == nil && matchesVerdictFilter(req, minSeverity, line)
 			if keep && req.GetVulnerability() != "" {
 				keep, err = hasFinding(v.View, image.Repository, image.Digest, req.GetVulnerability(), throttle)
@@ -143,6 +142,13 @@ func tagVerdict(v *meta.View, repository, tag string, d meta.Digest, now int64) 
 	rulings, err := v.Rulings(repository, tag, d, now)
 	out.Rulings = rulingsOf(rulings)
 	return out, cmp.Or(readErr, err)
+}
+
+// listedVerdict is like tagVerdict, with the rules of imageRulings.
+func listedVerdict(v *meta.View, image meta.Image, now int64) (line *adminv1.TagVerdict, err error) {
+	line, _ = tagSummary(v, image.Repository, image.Tag, image.Digest, now) // the View retains a storage error
+	line.Rulings, err = imageRulings(v, image, now)
+	return line, err
 }
 
 // imageRulings evaluates the rules of an image's tag, or those of a pull by digest if it has none.

@@ -180,7 +180,7 @@ func (l securityList) lists() ([]element, error) {
 	case l.show == showViolations:
 		res, err := l.violations(rankingRows, token, thorough)
 		list := violationTable(res.GetTags())
-		list.Empty = emptyViolationList(res)
+		list.Empty = l.emptyViolationList(res)
 		return []element{violationCoverage(l.visit, res, token+res.GetNextPageToken() == "").note(), card(list, res, nil)}, err
 	case l.show == showUnscanned:
 		res, err := l.images(rankingRows, token, thorough)
@@ -214,7 +214,7 @@ func (l securityList) lists() ([]element, error) {
 
 func (l securityList) firstViolations() (element, error) {
 	first, err := l.violations(overviewRows, "", false)
-	none := muted(tr(emptyViolationList(first)))
+	none := muted(tr(l.emptyViolationList(first)))
 	top := violationTable(first.GetTags())
 	all := l.link("show", showViolations, "thorough", "1")
 	return section{

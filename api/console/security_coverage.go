@@ -67,6 +67,7 @@ func violationCoverage(v *visit, res *adminv1.ListViolationsResponse, isWhole bo
 		c.sentences = append(c.sentences, v.text("security.checked", formatNumber(tags-res.GetUnchecked()), formatNumber(tags)))
 	}
 	c.addImages(res.GetUnchecked(), "security.unchecked")
+	c.addGap(v.query("severity") != "", "security.filtered")
 	return c
 }
 
@@ -117,8 +118,10 @@ func emptyScanList(c *adminv1.ScanCoverage, nothingFound string) string {
 }
 
 // emptyViolationList is like emptyScanList, for policy violations.
-func emptyViolationList(res *adminv1.ListViolationsResponse) string {
+func (l securityList) emptyViolationList(res *adminv1.ListViolationsResponse) string {
 	switch {
+	case l.filter.GetSeverity() != "":
+		return "security.none.filtered"
 	case res.GetUnfinished():
 		return "security.none.so_far"
 	case res.GetCovered() == res.GetUnchecked():

@@ -151,8 +151,21 @@ func TestOnlyCheckedTagsHaveNoViolations(t *testing.T) {
 			t.Errorf("the export of %s has the notes %q", project, notes)
 		}
 	}
-	check("typo", "No tag was checked", "Tags checked: 0 of 0")
-	check("shop", "some tags could not be checked", "Tags checked: 1 of 2")
+	check("typo", "No tag was checked", "images checked: 0 of 0")
+	check("shop", "some images could not be checked", "images checked: 1 of 2")
 	d.scanned("shop/app", unscanned)
-	check("shop", "No policy violations were found", "Tags checked: 2 of 2")
+	check("shop", "No policy violations were found", "images checked: 2 of 2")
+}
+
+func TestViolationsIncludeUntaggedImages(t *testing.T) {
+	d := newActionFixture(t)
+	replaced := d.plain("shop/app", "a", "v1")
+	d.scanned("shop/app", replaced, &metav1.Finding{Id: "CVE-1", Package: "xz", Severity: metav1.Severity_SEVERITY_HIGH})
+	d.scanned("shop/app", d.plain("shop/app", "b", "v1"))
+	d.command(&metav1.Command{Kind: &metav1.Command_SetVerdictPolicy{SetVerdictPolicy: &metav1.SetVerdictPolicy{Policy: &metav1.VerdictPolicy{
+		Gates: []*metav1.Gate{{Name: "g", Repositories: []string{"**"}, Severity: metav1.Severity_SEVERITY_HIGH, RefusePulls: true}},
+	}}}})
+	d.get(securityPath+"?show=violations").has("Pulls blocked", "checked: 2 of 2")
+	d.get(securityPath + "?show=violations&severity=critical").lacks("No policy violations were found")
+	d.get(securityExportPath+"?show=violations").exports("digest rule", packedDigest(replaced).String()+"|g")
 }

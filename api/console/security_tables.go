@@ -1,6 +1,7 @@
 package console
 
 import (
+	"cmp"
 	"slices"
 	"strconv"
 	"strings"
@@ -134,7 +135,7 @@ func unscannedTable(images []*adminv1.ScannedImage) *table {
 
 func violationTable(tags []*adminv1.TagVerdict) *table {
 	list := &table{Key: "security.violations", Columns: []column{
-		{Key: "look.tag"}, {Key: "look.rule", Text: true}, {Key: "look.findings", Wide: true},
+		{Key: "security.image"}, {Key: "look.rule", Text: true}, {Key: "look.findings", Wide: true},
 	}}
 	for _, tag := range tags {
 		var rules stacked
@@ -149,8 +150,11 @@ func violationTable(tags []*adminv1.TagVerdict) *table {
 				})
 			}
 		}
-		name := tag.GetRepository() + ":" + tag.GetTag()
-		image := group{anchor(repositoryName(tag.GetRepository()).SecurityURL(tag.GetTag()), plain(name)), hint(shortened(tag.GetDigest()))}
+		name := strings.TrimSuffix(tag.GetRepository()+":"+tag.GetTag(), ":")
+		image := group{
+			anchor(repositoryName(tag.GetRepository()).SecurityURL(cmp.Or(tag.GetTag(), tag.GetDigest())), plain(name)),
+			hint(group{shortened(tag.GetDigest()), when(tag.GetTag() == "", tr("look.untagged"))}),
+		}
 		list.add(name, []element{image, rules, partOf("security.findings", badgesOf(tag))})
 	}
 	return list

@@ -57,6 +57,9 @@ func newTagResultList(a *app, req *adminv1.ListVerdictsRequest, name, summary, e
 			if err != nil {
 				return err
 			}
+			if err := a.warnAboutUnchecked(cmd, req); err != nil {
+				verb.Say(cmd.ErrOrStderr(), "warning: cannot count the images that were not checked: %v", err)
+			}
 			return a.show(all, func(w io.Writer) {
 				var rows [][]string
 				for _, t := range slices.Concat(all.GetTags(), all.GetUntagged()) {
@@ -72,6 +75,31 @@ func newTagResultList(a *app, req *adminv1.ListVerdictsRequest, name, summary, e
 			})
 		},
 	}
+}
+
+// warnAboutUnchecked counts the images that the filters of req may omit for lack of a result. The console shows the same counts.
+func (a *app) warnAboutUnchecked(cmd *cobra.Command, req *adminv1.ListVerdictsRequest) error {
+	ctx, w := cmd.Context(), cmd.ErrOrStderr()
+	if req.GetSeverity()+req.GetVulnerability() != "" {
+		res, err := call(ctx, a, securityService, securityClient.SearchImages,
+			&adminv1.SearchImagesRequest{Repositories: req.GetRepositories(), Unscanned: true, PageSize: 1})
+		if err != nil {
+			return err
+		}
+		warnAboutImages(w, res.GetCoverage().GetUnscanned()+res.GetCoverage().GetOutdated(), "whose scan is missing or outdated")
+	}
+	if !req.GetFailing() {
+		return nil
+	}
+	var unchecked int64
+	err := forEachPage(func(token string) (string, error) {
+		page, err := call(ctx, a, securityService, securityClient.ListViolations,
+			&adminv1.ListViolationsRequest{Repositories: req.GetRepositories(), PageSize: req.GetPageSize(), PageToken: token})
+		unchecked += page.GetUnchecked()
+		return page.GetNextPageToken(), err
+	})
+	warnAboutImages(w, unchecked, "that may violate a policy, because their scan or verification is missing or outdated")
+	return err
 }
 
 // shortDigest abbreviates a digest for a table.

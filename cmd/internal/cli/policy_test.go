@@ -285,3 +285,11 @@ func TestCensusMatchesPolicyStatus(t *testing.T) {
 		counts(0, "<nil>")
 	})
 }
+
+func TestFilteredPolicyStatusCountsUncheckedImages(t *testing.T) {
+	withPolicyRig(t, func(w *policyRig) {
+		w.pushAllStatuses()
+		w.wantOutput("list --failing", "scan or verification is missing or outdated")
+		w.wantOutput("list --id CVE-1", "scan is missing or outdated")
+	})
+}
