@@ -28,7 +28,7 @@ func (b browseService) ListProjects(ctx context.Context, req *adminv1.ListProjec
 	}
 	out := &adminv1.ListProjectsResponse{}
 	return out, viewAsCaller(ctx, b.ledger, "", func(v callerView) error {
-		browser := v.Browse(v.rights)
+		browser, public := v.Browse(v.rights), v.publicScope()
 		page, err := browser.Projects(req.GetName(), q)
 		for _, it := range page.Items {
 			p := &adminv1.Project{
@@ -36,7 +36,7 @@ func (b browseService) ListProjects(ctx context.Context, req *adminv1.ListProjec
 				Repositories: it.GetRepositories(), Bytes: it.GetBytes(), Manifests: it.GetManifests(), Tags: it.GetTags(),
 				LastPushed: timestampOf(it.GetLastPush()), Pulls: it.GetPulls(),
 			}
-			v.describeProject(p)
+			v.describeProject(p, public)
 			if browser.ListsAll(it.Name) {
 				standing, readErr := v.Quotas().Of(it.Name)
 				p.Quota, err = projectQuotaOf(standing), cmp.Or(err, readErr)

@@ -31,6 +31,8 @@ func newProjectService(c Config) projectService {
 const (
 	visibilityPrivate = "private"
 	visibilityPublic  = "public"
+	// visibilityPartlyPublic results from access rules, and cannot be set.
+	visibilityPartlyPublic = "partly-public"
 )
 
 func parseVisibility(word string) (public bool, err error) {
@@ -228,15 +230,32 @@ func projectNotFound(name string) error {
 		"project %s: not found: `pontoon project list` shows your projects", name)
 }
 
+// isPublicRule reports whether an access rule allows pulls without a login.
+func (v callerView) isPublicRule(r *metav1.Rule) bool {
+	return v.rules().AnonymousLimit() != policy.AnonymousNoAccess &&
+		slices.Contains(r.GetWho(), policy.Anonymous) && policy.RoleHas(r.GetRole(), policy.Pull)
+}
+
+// publicScope returns the repositories that access rules make public.
+func (v callerView) publicScope() reviewScope {
+	return newReviewScope(slices.Concat(mapped(filter(v.rules().Policy().GetRules(), v.isPublicRule), (*metav1.Rule).GetRepositories)...))
+}
+
 // describeProject adds the settings of a project to its entry in a list.
-func (v callerView) describeProject(p *adminv1.Project) {
+func (v callerView) describeProject(p *adminv1.Project, public reviewScope) {
 	row := v.rules().Project(p.GetName())
 	p.Description, p.Visibility = row.GetDescription(), visibilityPrivate
 	if row.GetPersonal() {
 		p.PersonalOf = row.GetCreator()
 	}
+	patterns := []string{policy.ProjectPattern(p.GetName())}
+	if p.GetName() == meta.ProjectOf("") {
+		patterns = append(patterns, "*") // names without a slash
+	}
 	if v.rules().For(policy.Identity{Subject: policy.Anonymous}, nil).Allows(policy.Pull, policy.ProjectPattern(p.GetName())) {
 		p.Visibility = visibilityPublic
+	} else if public.overlaps(patterns) {
+		p.Visibility = visibilityPartlyPublic
 	}
 }
 
@@ -257,8 +276,7 @@ func (s projectService) exposureWarnings(v callerView, name string) []string {
 			"the project is private only because of the setting projects.forbidpublic: set its visibility to private")
 	}
 	if open := namesOf(v.policyRulesOn(name), func(r *metav1.Rule) bool {
-		public := mayBePublic && slices.Contains(r.GetWho(), policy.Anonymous)
-		return policy.RoleHas(r.GetRole(), policy.Pull) && (public || slices.Contains(r.GetWho(), policy.Everybody))
+		return v.isPublicRule(r) || (policy.RoleHas(r.GetRole(), policy.Pull) && slices.Contains(r.GetWho(), policy.Everybody))
 	}); len(open) > 0 && !v.rules().Project(name).GetPublic() {
 		warnings = append(warnings,
 			"the project is not private, because these access rules let anonymous or everybody pull: "+joinFirst(open))

@@ -2,7 +2,6 @@ package console
 
 import (
 	"cmp"
-	"net/http"
 	"slices"
 	"strings"
 
@@ -125,35 +124,20 @@ func (c *Console) previewEdit(v *visit, e policyEdit) (_ element, warned string,
 // withPreview makes a form preview and apply an edit. An edit that causes warnings, such as the loss of the last admin, is
 // applied only after the visitor has seen them.
 func (c *Console) withPreview(v *visit, f *inputForm, edit func() (policyEdit, error)) *inputForm {
-	preview := func() (e policyEdit, shown element, reviewed bool, err error) {
-		if e, err = edit(); err != nil {
-			return e, nil, false, err
-		}
-		shown, warned, err := c.previewEdit(v, e)
-		reviewed = warned == "" || warned == v.form(reviewedField)
-		v.r.PostForm.Set(reviewedField, warned)
-		return e, shown, reviewed, err
-	}
-	f.Key, f.Fields = "frame.button.save", append(f.Fields, formField{Name: reviewedField, Kind: hiddenField})
-	f.Preview = func() (element, error) {
-		_, shown, _, err := preview()
-		return shown, err
-	}
+	var e policyEdit
+	f.Key = "frame.button.save"
 	f.Do = func() error {
-		e, shown, reviewed, err := preview()
-		if err != nil {
-			return err
-		}
-		if !reviewed {
-			f.Previewed = shown
-			return newConsoleError(http.StatusUnprocessableEntity, "admin.review")
-		}
 		if _, err := c.applyEdit(v, e, false); err != nil {
 			return err
 		}
 		return v.done(f.Cancel, "admin.saved", cmp.Or(v.query("name"), v.form("name")))
 	}
-	return f
+	return f.withReview(v, func() (_ element, warned string, err error) {
+		if e, err = edit(); err != nil {
+			return nil, "", err
+		}
+		return c.previewEdit(v, e)
+	})
 }
 
 // editRemoval returns a page that previews the removal of an entry, and applies it.

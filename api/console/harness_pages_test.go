@@ -131,7 +131,7 @@ func TestFormKeepsInputExceptSecretsAndDetectsChanges(t *testing.T) {
 	if saved != "" {
 		t.Errorf("saved %q without a valid submission", saved)
 	}
-	if d.submit(p.form("save")).has("Copied"); saved != "a\nba+b" {
+	if d.submit(p.form("save", "text", "a\r\nb ")).has("Copied"); saved != "a\nba+b" {
 		t.Errorf("saved %q", saved)
 	}
 	d.get("/ui/projects/bank/settings/test").wantStatus(http.StatusNotFound)

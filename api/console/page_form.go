@@ -129,7 +129,7 @@ func (f *inputForm) html(l *language) (template.HTML, error) {
 // run handles a submission of the form.
 func (f *inputForm) run(v *visit) (responded bool, err error) {
 	switch {
-	case v.form(seenField) != f.Seen:
+	case f.isOutdated(v):
 		return false, newConsoleError(http.StatusConflict, "frame.form.changed")
 	case f.Preview != nil && v.form(previewField) != "":
 		f.Previewed, err = f.Preview()
@@ -141,9 +141,57 @@ func (f *inputForm) run(v *visit) (responded bool, err error) {
 	return err == nil, err
 }
 
+func (f *inputForm) isOutdated(v *visit) bool { return v.form(seenField) != f.Seen }
+
+// keepInput fills the form with the submitted values. An outdated form keeps the current values instead, because saving it again
+// would revert the other change. The fields of a destructive form are options, not stored values.
 func (f *inputForm) keepInput(v *visit) {
+	if f.isOutdated(v) && !f.Danger {
+		f.Previewed = f.unsavedTexts(v)
+		return
+	}
 	f.Fields.fill(v.r.PostForm)
 	f.More.fill(v.r.PostForm)
+}
+
+// unsavedTexts shows the submitted text areas, so that a long text need not be written again.
+func (f *inputForm) unsavedTexts(v *visit) element {
+	var texts group
+	for _, field := range slices.Concat(f.Fields, f.More) {
+		field.Value = v.formText(field.Name)
+		if field.Kind == areaField && field.Value != "" {
+			texts = append(texts, partOf("unsaved", field))
+		}
+	}
+	return when(len(texts) > 0, texts)
+}
+
+// withReview adds a preview to the form. If the preview returns a fingerprint of warnings, Do runs only after the visitor has seen
+// them. Each submission calls preview once, before Do.
+func (f *inputForm) withReview(v *visit, preview func() (shown element, warned string, err error)) *inputForm {
+	f.Fields = append(f.Fields, formField{Name: reviewedField, Kind: hiddenField})
+	apply, reviewed := f.Do, false
+	f.Preview = func() (element, error) {
+		shown, warned, err := preview()
+		if err != nil {
+			return nil, err
+		}
+		reviewed = warned == "" || warned == v.form(reviewedField)
+		v.r.PostForm.Set(reviewedField, warned)
+		return shown, nil
+	}
+	f.Do = func() error {
+		shown, err := f.Preview()
+		if err != nil {
+			return err
+		}
+		if !reviewed {
+			f.Previewed = shown
+			return newConsoleError(http.StatusUnprocessableEntity, "admin.review")
+		}
+		return apply()
+	}
+	return f
 }
 
 // controlOfField has the form controls whose names differ from those of the API's fields.

@@ -45,31 +45,38 @@ func (e *policyEditor) edit(f entryForm) (*page, error) {
 	}
 	name = cmp.Or(name, v.form("name"))
 	encoded, err := proto.MarshalOptions{Deterministic: true}.Marshal(f.old)
-	return &page{Title: title, Object: e.object(e.own, f.kind, f.old.GetName()), Body: []element{&inputForm{
+	form := &inputForm{
 		ID: "save-" + f.kind, Key: "frame.button.save", Cancel: e.at.URL, Seen: fingerprint(encoded), Fields: f.fields, More: f.more,
-		Preview: func() (element, error) {
-			p, err := f.store(name)
-			if err != nil {
-				return nil, err
-			}
-			whole, err := e.set(e.own, true) // all rules decide pulls, and the first call gets the most time
-			if err != nil {
-				return nil, err
-			}
-			res, err := e.set(p, true)
-			return when(err == nil, group{policyEffect(res), warnings(whole.GetPulls().GetSummary())}), err
-		},
 		Do: func() error {
-			if _, err := f.store(name); err != nil {
-				return err
-			}
 			res, err := e.set(e.own, false)
 			if err != nil {
 				return err
 			}
 			return v.doneWith(e.at.URL, warningsAbout(res, f.kind, name), "policies.saved", name)
 		},
-	}}}, err
+	}
+	form.withReview(v, func() (element, string, error) {
+		p, err := f.store(name)
+		if err != nil {
+			return nil, "", err
+		}
+		whole, err := e.set(e.own, true) // all rules decide pulls, and the first call gets the most time
+		if err != nil {
+			return nil, "", err
+		}
+		res, err := e.set(p, true)
+		return group{policyEffect(res), warnings(whole.GetPulls().GetSummary())}, reviewOfPulls(p, whole.GetPulls()), err
+	})
+	return &page{Title: title, Object: e.object(e.own, f.kind, f.old.GetName()), Body: []element{form}}, err
+}
+
+// reviewOfPulls returns the fingerprint of a change that may stop pulls, or "". It omits the affected images, because constant
+// pushes would then prevent saving.
+func reviewOfPulls(change proto.Message, pulls *adminv1.PullComparison) string {
+	if pulls.GetDenied()+pulls.GetPending()+pulls.GetUnchecked() == 0 {
+		return ""
+	}
+	return fingerprint(change, pulls.GetDenied() > 0)
 }
 
 // warningsAbout returns the warnings that say that the rule which was just saved may have no effect.
@@ -304,10 +311,11 @@ func (c *Console) exemptionForm(v *visit, at place) (*page, error) {
 				Until: timestamppb.New(time.Now().Add(time.Duration(days) * 24 * time.Hour)),
 			}
 			e.Name = strings.ToLower(strings.ReplaceAll(strings.TrimSuffix(e.GetId()+"-"+e.GetPackage(), "-"), ":", "-")) // as in the CLI
-			if _, err := invoke(v, c.api.Verdict.SetExemption, &adminv1.SetExemptionRequest{Exemption: e}); err != nil {
+			res, err := invoke(v, c.api.Verdict.SetExemption, &adminv1.SetExemptionRequest{Exemption: e})
+			if err != nil {
 				return err
 			}
-			return v.done(at.URL, "policies.saved", e.GetId())
+			return v.doneWith(at.URL, res.GetWarnings(), "policies.saved", e.GetId())
 		},
 	}}}, nil
 }
@@ -324,15 +332,17 @@ func (c *Console) exemptionRemoval(v *visit, at place) (*page, error) {
 		return v.gone(at.URL, e.GetName())
 	}
 	title := v.text("policies.remove", e.GetName())
-	preview := func() (element, error) {
+	preview := func() (element, string, error) {
 		res, err := invoke(v, c.api.Verdict.SetExemption, &adminv1.SetExemptionRequest{Exemption: e, DryRun: true})
 		changes := res.GetPulls().GetSummary()
-		return group{warnings(changes), when(err == nil && len(changes) == 0, note(good, tr("policies.effect.none")))}, err
+		shown := group{warnings(changes), when(len(changes) == 0, note(good, tr("policies.effect.none")))}
+		return shown, reviewOfPulls(e, res.GetPulls()), err
 	}
-	return confirmation(title, &inputForm{ID: "remove", Key: "frame.button.remove", Cancel: at.URL, Preview: preview, Do: func() error {
+	form := &inputForm{ID: "remove", Key: "frame.button.remove", Cancel: at.URL, Do: func() error {
 		if _, err := invoke(v, c.api.Verdict.SetExemption, &adminv1.SetExemptionRequest{Exemption: e}); err != nil {
 			return err
 		}
 		return v.done(at.URL, "policies.removed", e.GetName())
-	}}, paragraph(tr("policies.remove.exemption", code(e.GetRepositories())))), nil
+	}}
+	return confirmation(title, form.withReview(v, preview), paragraph(tr("policies.remove.exemption", code(e.GetRepositories())))), nil
 }

@@ -111,3 +111,33 @@ func TestPoliciesTabShowsExemptionsAndRegistryWideRules(t *testing.T) {
 	p.offersNo("new-signer")
 	d.submit(d.get(shopPolicies+"/signer").form("save-signer", "name", "mine", "key", pastedKey)).wantStatus(http.StatusForbidden)
 }
+
+func TestAChangeThatStopsPullsNeedsAReview(t *testing.T) {
+	d := newActionFixture(t)
+	d.scanned("shop/app", d.plain("shop/app", "one", "v1"), &metav1.Finding{Id: "CVE-1", Package: "org:log", Severity: metav1.Severity_SEVERITY_HIGH})
+	review := func(f form) testPage {
+		t.Helper()
+		p := d.submit(f).wantStatus(http.StatusUnprocessableEntity)
+		p.has("newly DENIED: 1")
+		return p
+	}
+	const save = "save-vulnerability-rule"
+	p := review(d.get(shopPolicies+"/vulnerability-rule").form(save, "name", "g", "tags", "v1", "deny_pulls", "on"))
+	p = review(p.form(save, "tags", "v*"))
+	if len(d.shopPolicy().GetGates()) > 0 {
+		t.Fatal("the rule was saved without a review")
+	}
+	d.submit(p.form(save)).has("g was saved")
+
+	d.submit(d.get(shopPolicies+"/exemption").form("save-exemption", "id", "CVE-1", "reason", "x")).has("was saved")
+	p = review(d.get(shopPolicies + "/exemption/remove?name=cve-1&repositories=shop/**").form("remove"))
+	d.submit(p.form("remove")).has("was removed")
+}
+
+func TestAnExemptionWarnsOfAPackageThatNoReportHas(t *testing.T) {
+	d := newActionFixture(t)
+	d.scanned("shop/app", d.plain("shop/app", "one", "v1"), &metav1.Finding{Id: "CVE-1", Package: "org:log"})
+	p := d.get(shopPolicies + "/exemption")
+	d.submit(p.form("save-exemption", "id", "CVE-1", "reason", "x", "package", "log")).has("other packages: org:log")
+	d.submit(p.form("save-exemption", "id", "CVE-1", "reason", "x", "package", "org:log")).lacks("other packages")
+}

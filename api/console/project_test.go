@@ -66,3 +66,35 @@ func TestRejectedFormNamesTheInvalidField(t *testing.T) {
 	invalid := d.get(newProjectPath).form("create-project", "name", "web", "description", strings.Repeat("x", 300))
 	d.submit(invalid).wantStatus(http.StatusBadRequest).has("expected one line", "Check these fields: Description")
 }
+
+func TestAResubmittedFormDoesNotRevertAnotherChange(t *testing.T) {
+	d := newActionFixture(t)
+	d.plain("shop/app", "one", "v1")
+	const settings = projectsPath + "shop/settings"
+	d.submit(d.get(settings).form("save-project", "visibility", "public"))
+	outdated := d.get(settings).form("save-project", "description", "Payments")
+	d.submit(d.get(settings).form("save-project", "visibility", "private"))
+	d.submit(d.submit(outdated).wantStatus(http.StatusConflict).form("save-project")).has("Saved")
+	d.get(projectsPath + "shop").has("Private")
+}
+
+func TestAProjectWithAPublicRepositoryIsNotPrivate(t *testing.T) {
+	for pattern, want := range map[string]string{"shop/*": "Partly public", "shop/app": "Partly public", "shopping/*": "Private"} {
+		d := newActionFixture(t)
+		d.plain("shop/app", "one", "v1")
+		d.grant(policy.Anonymous, "viewer", pattern)
+		d.get(projectsPath + "shop").has(want)
+		d.submit(d.get(projectsPath+"shop/settings").form("save-project", "description", "x")).has("Saved", want)
+		if want != "Private" {
+			d.get(home).has(want)
+		}
+	}
+}
+
+func TestAProjectsProtectionWarnsIfItMatchesNoRepository(t *testing.T) {
+	d := newActionFixture(t)
+	d.plain("shop/app", "one", "v1")
+	p := d.get("/ui/protect?repository=shop/**&project=shop")
+	d.submit(p.form("protect", "tags", "v*", "repositories", "shop/app/**")).has("match no repository now: shop/app/**")
+	d.submit(p.form("protect", "tags", "v*", "repositories", "shop/app")).lacks("warning")
+}

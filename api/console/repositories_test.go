@@ -49,7 +49,7 @@ func TestDeveloperEditsDescriptionAndReadme(t *testing.T) {
 		t.Errorf("the README is not rendered:\n%s", p.body)
 	}
 	d.get("/ui/projects/shop").has("Checkout")
-	d.submit(edit.form("save-readme", "readme", "from an outdated form")).wantStatus(http.StatusConflict)
+	d.submit(edit.form("save-readme", "readme", "from an outdated form")).wantStatus(http.StatusConflict).has("from an outdated form")
 
 	d.logIn("ann")
 	undo := d.submit(d.get(deleteApp).form("delete", "name", "shop/app"))
