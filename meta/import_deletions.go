@@ -1,6 +1,7 @@
 package meta
 
 import (
+	"cmp"
 	"slices"
 
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
@@ -19,15 +20,16 @@ func deletionKey(store, repository, tag string, d Digest) []byte {
 // recordedSinceKey returns the key of the Stamp at which a store that was imported before version 12 began to get such rows.
 func recordedSinceKey(store string) []byte { return deletionKey(store, "", "", "") }
 
-// recordDeletion records the deletion of a tag or manifest for each store whose import has not ended. It omits the deletions that
-// a pass repeats from the old registry.
+// recordDeletion records the deletion of a tag or manifest for each store that accepts passes. It omits the deletions that
+// a pass repeats from the old registry. For a migrated store, it also omits later images, so that the rows do not grow for ever.
 func (t *txn) recordDeletion(repository, tag string, d Digest) {
 	if t.system.GetVersion() < version12 || t.adoptedFrom != "" {
 		return
 	}
 	stores := slices.DeleteFunc(t.adoptedStores(t.system, t.clock), func(s Adopted) bool {
 		migrated := s.IsSettling && s.GetServed().GetBlobs() == 0
-		return migrated || s.IsGivenUp || s.IsGone
+		isLater := t.manifest(repository, d).GetPushed().GetIndex() > s.GetSettling().GetMade().GetIndex()
+		return (migrated && isLater) || s.IsGivenUp || s.IsGone
 	})
 	if len(stores) == 0 || isCached(t.repository(repository)) {
 		return
@@ -44,7 +46,7 @@ func (r *rows) deletedSince(store, repository, tag string, d Digest, date int64)
 }
 
 // DeletedSince reports whether a manifest was deleted here after the date at which the old registry got it. It knows the deletions
-// since version 12, from the first pass until the store is migrated or decommissioned.
+// since version 12 and the first pass, except those of images that were pushed after the store was migrated.
 func (s Seen) DeletedSince(repository string, d Digest, date int64) (bool, error) {
 	deleted := s.v.deletedSince(s.store, repository, "", d, date)
 	return deleted, s.v.err
@@ -55,6 +57,13 @@ type EarlierDeletions struct {
 	// repository is the wall time at which the whole repository was deleted, or 0.
 	repository int64
 	dates      map[deletedValue]int64
+	// unknownFrom and unknownUntil are the wall times between which an absent repository may have been deleted without a trace.
+	unknownFrom, unknownUntil int64
+}
+
+// MayOmit reports whether content with a date of the old registry may have been deleted here with its repository and history.
+func (e EarlierDeletions) MayOmit(date int64) bool {
+	return e.unknownFrom <= date && date < e.unknownUntil
 }
 
 // deletedValue is a value of a tag, or a manifest if tag is empty.
@@ -97,6 +106,8 @@ func (s Seen) EarlierDeletions(repository string) (EarlierDeletions, error) {
 	at := vacated.GetDecided().GetWallTime()
 	if vacated.GetTo() == "" && v.repository(repository) == nil && at >= first.GetWallTime() && at <= last.GetWallTime() {
 		e.repository = at
+	} else if v.repository(repository) == nil {
+		e.unknownFrom, e.unknownUntil = first.GetWallTime(), cmp.Or(last.GetWallTime(), v.WallTime())
 	}
 	return e, v.err
 }

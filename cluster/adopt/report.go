@@ -23,6 +23,9 @@ import (
 // maxNotes limits the notes in one message. When it is reached, the pass blocks until the message is sent.
 const maxNotes = 200
 
+// versionOfPulls is the command version from which a pass can record pull times.
+const versionOfPulls = 12
+
 // report sends the progress of a pass to the caller. It is safe for concurrent use.
 type report struct {
 	listed atomic.Int64
@@ -118,6 +121,11 @@ func (p *pass) warn(ctx context.Context) error {
 	var warnings []string
 	err := p.view(ctx, func(v *meta.View) error {
 		warnings = p.harborWarnings()
+		system, _ := v.System() // the next read returns the error
+		if p.harbor != nil && system.GetVersion() < versionOfPulls {
+			warnings = append(warnings, "Harbor's pull times were not imported, so retention could delete images that are in use: "+
+				"run `pontoon cluster finalize`, and repeat the pass")
+		}
 		retention, err := v.Retention()
 		rules, readErr := retention.Rules("**")
 		err = cmp.Or(err, readErr)

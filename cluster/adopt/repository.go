@@ -9,6 +9,7 @@ import (
 
 	"github.com/pontoon-registry/pontoon/blobs"
 	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/policy"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
@@ -25,6 +26,8 @@ type repository struct {
 	seenTags      map[string]*metav1.SeenTag
 	// deleted has the deletions here from before the cluster recorded them.
 	deleted meta.EarlierDeletions
+	// switched is true if the clients are known to use Pontoon instead of the old registry.
+	switched bool
 	// done holds the processed manifests. The value is nil if the manifest is in Pontoon or in the batch, and otherwise
 	// the reason why it was skipped.
 	done  map[meta.Digest]*skipError
@@ -76,7 +79,7 @@ func (r *repository) loadSeen(ctx context.Context) error {
 		if err == nil && !r.req.GetAgain() {
 			r.deleted, err = v.Seen(r.req.GetStore()).EarlierDeletions(r.name)
 		}
-		return err
+		return cmp.Or(err, r.detectSwitch(v))
 	})
 	for _, seen := range r.seenTags {
 		if from := seen.GetHarbor(); from != "" && from != r.req.GetHarbor() {
@@ -87,8 +90,30 @@ func (r *repository) loadSeen(ctx context.Context) error {
 	return err
 }
 
+// detectSwitch sets r.switched if the store's migration has begun, or if an active rule pushes the repository to the old Harbor.
+func (r *repository) detectSwitch(v *meta.View) error {
+	stores, err := v.AdoptedStores()
+	r.switched = slices.ContainsFunc(stores, func(s meta.Adopted) bool { return s.Name == r.req.GetStore() && s.IsSettling })
+	if err != nil || r.switched || r.harbor == nil {
+		return err
+	}
+	rules, err := v.Mirrors().Using(r.req.GetHarbor())
+	r.switched = slices.ContainsFunc(rules, func(m *metav1.Mirror) bool {
+		return !m.GetPaused() && !m.GetRule().GetPull() && policy.Covers([]string{m.GetRule().GetRepositories()}, r.name)
+	})
+	return err
+}
+
 // importChanges writes the new manifests and then the tags (ADOPT-4).
 func (r *repository) importChanges(ctx context.Context) error {
+	if r.switched && slices.ContainsFunc(slices.Collect(maps.Values(r.manifests)), r.deleted.MayOmit) {
+		source := r.req.GetStore()
+		if r.harbor != nil {
+			source += " --harbor " + r.req.GetHarbor()
+		}
+		return r.reportSkip("", skipf(noteKept, "it may have been deleted here before the upgrade; to import it, run "+
+			"`pontoon import in-place %s --reimport-deleted --repositories %s`", source, r.name), nil)
+	}
 	if r.harbor == nil && len(r.tags) == 0 && len(r.manifests) > 0 {
 		r.report.tagless.Add(1)
 	}

@@ -11,7 +11,8 @@ import (
 
 // isOutdatedImport reports whether a tag was imported, and must not replace the target's value, which may be newer. That applies to
 // a rule for events that was created after the import, because its target may be the old registry or one of that registry's
-// targets. It applies to any rule if the target is known to be the Harbor from which the tag was imported in place.
+// targets. It applies to any rule if the target is known to be the Harbor from which the tag was imported in place, and then also
+// to a tag that was pushed here before that Harbor got its value.
 func (p *pair) isOutdatedImport(ctx context.Context, r route, tag string, from, to tagValue) (outdated bool, err error) {
 	if p.rule.GetPull() || (to.written != nil && isLater(from, to)) {
 		return false, nil
@@ -25,14 +26,28 @@ func (p *pair) isOutdatedImport(ctx context.Context, r route, tag string, from, 
 			outdated, err = isImported(v, r.local, tag, row)
 			return err
 		}
-		if !row.GetAdopted() || r.remote != r.local {
+		if r.remote != r.local {
 			return nil
 		}
 		harbors, err := harborsWith(v, r.local, tag)
 		outdated = slices.Contains(harbors, p.rule.GetRemote())
+		if outdated && !row.GetAdopted() {
+			outdated, err = p.wasReplacedAtTarget(v, r.local, tag, row, to.digest)
+		}
 		return err
 	})
 	return outdated, err
+}
+
+// wasReplacedAtTarget reports whether the rule has replicated a tag's last write, and the target now has a value that the tag never had.
+func (p *pair) wasReplacedAtTarget(v *meta.View, repository, tag string, row *metav1.Tag, target meta.Digest) (bool, error) {
+	name := p.local.row.GetName()
+	cursor, err := v.Mirrors().Cursor(name)
+	if err != nil || !p.rule.GetEvents() || cursor.Index < row.GetPushed().GetIndex() || v.Mirrors().HasSetback(name, repository, tag) {
+		return false, err
+	}
+	known, err := v.Mirrors().OnceNamed(repository, tag, target)
+	return !known, err
 }
 
 // isImported reports whether a tag was last written by an import in place, or by a copy whose original push time is not recorded.

@@ -86,3 +86,20 @@ func TestCopiedTagsRevertNoTargetOfALaterRule(t *testing.T) {
 		w.wantEqual(w.remote.Tag("team/app", "stable"), later.Digest)
 	})
 }
+
+func TestARunKeepsALatePushToHarbor(t *testing.T) {
+	withMirrorRig(t, plainRegistry, func(w *mirrorRig) {
+		old := metatest.Digest(w.push("team/app:v1", "old").Digest)
+		w.do(`adopt_store {name: "old"}`)
+		w.do(`adopt_content {store: "old" repository: "team/app" tags {name: "prod" now {digest: %q harbor: "far"}}}`, old.Bytes())
+		w.create("out", pushRule("**", "far:", overwriteAlways, withEvents))
+		for _, layer := range []string{"first", "second"} {
+			pushed := w.push("team/app:prod", layer)
+			waitForMirrors()
+			w.wantEqual(w.remote.Tag("team/app", "prod"), pushed.Digest)
+			late := w.remote.AddImage("team/app", "prod", []byte("after "+layer))
+			w.run("out")
+			w.wantEqual(w.remote.Tag("team/app", "prod"), late.Digest)
+		}
+	})
+}

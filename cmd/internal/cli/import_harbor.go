@@ -85,6 +85,7 @@ func (a *app) convertHarbor(cmd *cobra.Command, client *harbor.Client, dir, caFi
 		verb.Say(w, "Read %s, and then apply the access files:", filepath.Join(dir, harborconvert.ReportFile))
 		sayApply(harborconvert.AccessDir)
 		if report.Settings == 0 {
+			verb.Say(w, "Harbor has no settings to import, so skip the step that applies them.")
 			return
 		}
 		verb.Say(w, "After the credentials and the last import of the images, apply the settings:")

@@ -1,0 +1,62 @@
+package adopt
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+)
+
+const fromHarbor = `harbor: "harbor"`
+
+// switchFromHarbor imports one tag, and then creates a rule that replicates to Harbor.
+func (s *fixture) switchFromHarbor() (_ *fakeHarbor, warnings []string) {
+	h := &fakeHarbor{repositories: map[string][]*harborArtifact{app: {{body: s.image(app, "", "1"), tags: []string{"v1"}}}}}
+	s.remote(h.handler())
+	warnings = s.pass(fromHarbor, "manifests: 1 blobs: 2 new_tags: 1").GetWarnings()
+	s.do(`put_remote {remote {name: "harbor"}}`)
+	s.do(`create_mirror {name: "rollback" rule {repositories: "**" remote: "harbor" remote_repositories: "**"}}`)
+	return h, warnings
+}
+
+func TestPassDeletesNoTagsAfterTheSwitch(t *testing.T) {
+	s := newFixture(t)
+	h, _ := s.switchFromHarbor()
+	h.change(func() { h.repositories[app][0].tags = nil })
+	s.pass(fromHarbor, "kept_tags: 1", "kept "+app+" v1|pontoon tag delete")
+	s.do(`remove_mirror {name: "rollback"}`)
+	s.do(`decide_store {name: "old" verdict: STORE_VERDICT_SETTLE}`)
+	s.pass(fromHarbor, "kept_tags: 1", "kept "+app+" v1|pontoon tag delete")
+}
+
+func TestPassWarnsThatPullsNeedTheUpgrade(t *testing.T) {
+	if _, got := newFixtureBeforeUpgrade(t).switchFromHarbor(); !strings.Contains(fmt.Sprint(got), "pontoon cluster finalize") {
+		t.Errorf("got %q", got)
+	}
+}
+
+func TestPassSkipsARepositoryWhoseDeletionWouldBeUnknown(t *testing.T) {
+	s := newFixtureBeforeUpgrade(t)
+	h, _ := s.switchFromHarbor()
+	addRepository := func(name string, after time.Duration) {
+		s.date = time.Now().Add(after)
+		h.change(func() {
+			h.repositories[name] = []*harborArtifact{{body: s.image(name, "", name), tags: []string{"v1"}}}
+		})
+	}
+	addRepository("team/gone", time.Minute)
+	s.wait(int64(time.Hour))
+	s.do(`raise_version {version: 12}`)
+	addRepository("team/late", 2*time.Hour)
+	s.pass(fromHarbor, "manifests: 1 blobs: 1 new_tags: 1 unchanged_tags: 1", "kept team/gone|--reimport-deleted")
+	s.expectTags("team/gone", nil)
+}
+
+func TestPassRevivesNothingAfterTheMigration(t *testing.T) {
+	s := newFixture(t)
+	s.do(`adopt_store {name: "old"}`)
+	leak := s.push(app, "leak", s.image(app, "leak", "secret"))
+	s.do(`decide_store {name: "old" verdict: STORE_VERDICT_SETTLE}`)
+	s.do(`delete_manifest {repository: %q digest: %+q for_ever: true}`, app, digestOfText(leak).Bytes())
+	s.pass("", "unchanged_tags: 1")
+}
