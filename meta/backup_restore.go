@@ -273,11 +273,30 @@ func (r *restorer) copyNewestRanges() {
 	if previous := r.system.GetVersion(); previous < version12 && r.version >= version12 {
 		r.set(renameUpgradeKey(), nil)
 		r.delegatedRules = r.earlierDelegatedRules(m.rules, previous)
+		r.recordProjectProxies(newest, m.rules)
 	}
 	r.rewriteTombstones(newest, m.rules)
 	r.returnRevocations(newest)
 	r.updateCreators(newest)
 	r.revokeRemoteLogins(newest)
+}
+
+// recordProjectProxies fills rangeProjectProxy for a state from before version 12. The newest state decides for a proxy whose source
+// it still allows, because an operator may have taken that proxy over before finalizing.
+func (r *restorer) recordProjectProxies(newest *rows, rules *policy.Rules) {
+	earlier := earlierProjectProxies(Access{r: &r.rows, rules: rules, system: r.system})
+	for _, p := range r.proxiesUnder("") {
+		ofProject := slices.ContainsFunc(earlier, func(e *metav1.Proxy) bool { return e.GetRepositories() == p.GetRepositories() })
+		later := newest.proxyAt(proxyPrefix(p.GetRepositories()))
+		sameSource := later.GetRemote() == p.GetRemote() && later.GetUpstream() == p.GetUpstream()
+		isDropped := func(pattern string) bool { return !policy.Covers(later.GetAllow(), pattern) }
+		if sameSource && !slices.ContainsFunc(p.GetAllow(), isDropped) {
+			ofProject = newest.has(projectProxyKey(p))
+		}
+		if ofProject {
+			r.set(projectProxyKey(p), nil)
+		}
+	}
 }
 
 // rewriteTombstones prevents a restore from bypassing a tag protection (META-10). Clients have seen the tags of the

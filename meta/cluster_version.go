@@ -53,20 +53,20 @@ func (t cluster) raiseVersion(c *metav1.RaiseVersion) (*metav1.Result, error) {
 	}
 	if current < version12 && next >= version12 {
 		t.tx.upgradeToVersion12()
+		for _, p := range earlierProjectProxies(t.tx.access()) {
+			t.tx.putEmpty(projectProxyKey(p))
+		}
 	}
 	t.tx.markPullsLost() // earlier versions did not count all pulls
 	t.tx.event(&metav1.Event{Action: metav1.Action_ACTION_RAISE_VERSION, Subject: t.tx.system.GetClusterId()})
 	return nil, nil
 }
 
-// upgradeToVersion12 records the upgrade, and writes the rows that version 12 has for the existing proxies and imported stores.
+// upgradeToVersion12 records the upgrade, and writes the rows that version 12 has for the existing imported stores.
 func (t *change) upgradeToVersion12() {
 	system := proto.CloneOf(t.system)
 	system.UpgradeIndex = t.stamp().GetIndex()
 	t.putSystem(system)
-	for _, p := range earlierProjectProxies(t.access()) {
-		t.putEmpty(projectProxyKey(p))
-	}
 	for _, store := range t.adoptedStores(t.system, t.clock) {
 		if !store.IsGivenUp {
 			t.put(recordedSinceKey(store.Name), t.stamp())

@@ -75,15 +75,40 @@ func (r *rows) revokedAfter(index uint64, subject string, period uint64, x Autom
 	return revoked
 }
 
+// stopEvents has the subjects of the events that stopped objects.
+type stopEvents struct {
+	subjects map[string]bool
+	// incomplete is true if events have expired. Any object that was deleted may then have been stopped before.
+	incomplete bool
+}
+
+// earlierStops reads the events since a restored point below version 12, which has no rows in rangeRevokedCreator.
+func (r *restorer) earlierStops(newest *rows) stopEvents {
+	if r.system.GetVersion() >= version12 {
+		return stopEvents{}
+	}
+	prefix, start := prefixKey(nil, rangeEvent), indexKey(nil, rangeEvent, r.from+1)
+	stops := stopEvents{subjects: map[string]bool{}, incomplete: len(newest.first(prefix, start)) == 0}
+	newest.scan(prefix, start, func(k, value []byte) bool {
+		event := &metav1.Event{}
+		if newest.decode(k, value, event) && event.GetAction() == metav1.Action_ACTION_STOP_OBJECT {
+			stops.subjects[event.GetSubject()] = true
+		}
+		return true
+	})
+	return stops
+}
+
 // updateCreators applies to the restored mirrors and webhooks what has happened to their creators since the restored point.
 func (r *restorer) updateCreators(newest *rows) {
+	stops := r.earlierStops(newest)
 	for _, m := range r.mirrorsUnder("") {
-		if m.GetMaker() != nil && r.updateCreator(newest, r.mirrorAutomation(m)) {
+		if m.GetMaker() != nil && r.updateCreator(newest, stops, r.mirrorAutomation(m)) {
 			r.put(nameKey(nil, rangeMirror, m.GetName()), m)
 		}
 	}
 	for _, w := range r.webhooksUnder("") {
-		if w.GetMaker() != nil && r.updateCreator(newest, webhookAutomation(w)) {
+		if w.GetMaker() != nil && r.updateCreator(newest, stops, webhookAutomation(w)) {
 			r.put(nameKey(nil, rangeWebhook, w.GetName()), w)
 		}
 	}
@@ -91,11 +116,13 @@ func (r *restorer) updateCreators(newest *rows) {
 
 // updateCreator follows a creator who has moved, and stops the object if that user was revoked or deleted under any name. It reports
 // whether it has changed x.Creator.
-func (r *restorer) updateCreator(newest *rows, x Automation) bool {
+func (r *restorer) updateCreator(newest *rows, stops stopEvents, x Automation) bool {
 	old := proto.CloneOf(x.Creator)
 	from, to := old.GetSubject(), ""
-	later, _ := Access{r: newest}.Automation(x.Kind, x.Name)
-	gone := later.Creator.GetGone() && later.Creator.GetSubject() == from // before version 12, this is the only record
+	later, exists := Access{r: newest}.Automation(x.Kind, x.Name)
+	gone := later.Creator.GetGone() && later.Creator.GetSubject() == from
+	gone = gone || stops.subjects[storedObjectLabel(x.Kind, x.Name)+" of "+from]
+	gone = gone || (stops.incomplete && !exists && from != "")
 	gone = gone || newest.revokedAfter(r.from, from, uint64(len(r.namePeriods(from))), x)
 	for _, period := range newest.periodsOfUser(from, r.from+1) {
 		usesAccount := old.GetSource() != "" || to != "" // an htpasswd user outlasts an account of the same name

@@ -49,10 +49,14 @@ var upgradeChecks = []upgradeCheck{
 		"revoke under the new name, and delete the old revocation"},
 	{version12, (*View).rulesDeletingSomeTags, "denies these access rules the deletion of untagged images that others pushed " +
 		"or that had other tags", "remove the tag patterns from a rule that must delete any untagged image"},
-	{version12, (*View).revokedImages, "stops replicating these revoked images, and applies their policies to former tags and platforms",
-		"sign them with a valid key, or delete them"},
+	{version12, (*View).revokedImages, "fully revokes these images, which until then are replicated, and can be pulled by digest " +
+		"after their tags have moved", "sign them with a valid key, or delete them"},
+	{version12, (*View).possiblyRevokedPlatforms, "cannot revoke these signed images, which may be platforms of a revoked, deleted index",
+		"revoke or delete such platforms, and tag the other images"},
+	{version12, (*View).cachesDenyingPushers, "applies 'pulls: deny' to all clients of these caches, even to those that may push",
+		"exclude the caches from the policies"},
 	{version12, (*View).imagesDeniedToReaders, "denies pulls and promotions of these images to clients that may not push to the source",
-		"sign, rebuild or exempt them there, or give push permission to the clients that promote them"},
+		"sign, rebuild or exempt them there, or, except in a cache, give push permission to the clients that promote them"},
 	{version12, (*View).cachesToEnforce, "makes registry-wide policies deny pulls in these caches, whose source a project controls",
 		"exclude them from the policies, or let a registry-wide admin configure them with a registry-wide remote"},
 	{version12, (*View).repositoriesKeepingFormerTags, "makes retention keep the former images of protected tags in these repositories",

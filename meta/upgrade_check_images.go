@@ -2,10 +2,12 @@ package meta
 
 import (
 	"fmt"
+	"math"
 	"slices"
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/pontoon-registry/pontoon/meta/policy"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
@@ -53,6 +55,49 @@ func (v *View) revokedImages(now int64) (images []string) {
 		return true
 	})
 	return slices.Compact(images)
+}
+
+// possiblyRevokedPlatforms returns the signed, untagged images that are older than the revocation of a manifest which no longer exists.
+// Versions below 12 kept no record of a deleted index's platforms.
+func (v *View) possiblyRevokedPlatforms(int64) (images []string) {
+	purged := slices.DeleteFunc(v.allRevocations(math.MaxInt), func(r *metav1.Revocation) bool {
+		return r.GetWhat() != metav1.Revoked_REVOKED_IMAGE || len(v.body(Digest(r.GetId()))) > 0
+	})
+	if len(purged) == 0 {
+		return nil
+	}
+	v.scan(prefixKey(nil, rangeVerdict), nil, func(k, _ []byte) bool {
+		repository, rest := cutName(k[1:])
+		d, _ := cutDigest(rest)
+		row := v.manifest(repository, d)
+		mayApply := func(r *metav1.Revocation) bool {
+			return policy.Covers([]string{r.GetRepositories()}, repository) && row.GetPushed().GetIndex() < r.GetSet().GetIndex()
+		}
+		if row == nil || !slices.ContainsFunc(purged, mayApply) || v.taggedReference(repository, d) != "" {
+			return true
+		}
+		isSigned := slices.ContainsFunc(v.verdict(repository, d).GetJudgements(), isValidSignature)
+		if isSigned && v.revoked(repository, metav1.Revoked_REVOKED_IMAGE, d.Bytes()) == nil {
+			images = append(images, repository+"@"+d.String())
+		}
+		return true
+	})
+	return slices.Compact(images)
+}
+
+// cachesDenyingPushers returns the patterns of the caches in which version 12 sets Pull.deniesPushers. It includes empty caches.
+func (v *View) cachesDenyingPushers(int64) (patterns []string) {
+	for _, p := range v.proxiesUnder("") {
+		denies := func(r admissionRule) bool {
+			return r.GetRefusePulls() && mayOverlap(r.GetRepositories(), p.GetRepositories())
+		}
+		rules := v.policyOf(p.GetRepositories())
+		if slices.ContainsFunc(rules.GetRequirements(), func(r *metav1.Requirement) bool { return denies(r) }) ||
+			slices.ContainsFunc(rules.GetGates(), func(g *metav1.Gate) bool { return denies(g) && !g.GetDenyUnscanned() }) {
+			patterns = append(patterns, p.GetRepositories())
+		}
+	}
+	return patterns
 }
 
 // imagesDeniedToReaders returns the images that violate a policy which denies pulls. Before version 12, they can be promoted, and

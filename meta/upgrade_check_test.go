@@ -31,7 +31,7 @@ func (l timeline) expectUpgradeFinding(objects string) {
 	closed(l.t, err)
 	var got []string
 	for _, f := range findings {
-		_, names, _ := strings.Cut(f.Message, ": ")
+		names := f.Message[strings.LastIndex(f.Message, ": ")+2:]
 		got = append(got, names)
 	}
 	if strings.Join(got, "; ") != objects {
@@ -136,5 +136,28 @@ func TestProjectAdminsKeepTheirEarlierRetentionRules(t *testing.T) {
 			l.expect(c.want, byAnn+change.Replace(keepRuleFor(c.patterns)))
 			restored.expect(c.want, byAnn+change.Replace(keepRuleFor(c.patterns)))
 		})
+	}
+}
+
+func TestTheUpgradeCheckNamesCachesThatWillDenyPushers(t *testing.T) {
+	for option, want := range map[string]string{"": "a/c/**", "deny_unscanned: true": ""} {
+		l := newCacheTimeline(t)
+		l.do(`set_verdict_policy {policy {gates {name: "g" repositories: "**" severity: SEVERITY_HIGH refuse_pulls: true ` + option + `}}}`)
+		l.expectUpgradeFinding(want)
+	}
+}
+
+func TestTheUpgradeCheckNamesPossiblePlatformsOfAPurgedIndex(t *testing.T) {
+	c := newAdmissionFixture(t, twoSigners+signedPulls)
+	platform, other := c.release("platform"), c.release("other")
+	c.must(c.move(c.releaseIndex(other)))
+	c.must(c.revoke("IMAGE", digestOf("purged").Bytes(), ""))
+	c.release("later")
+	before, err := c.view().Suppose()
+	c.must(err)
+	before.system = &metav1.System{Version: version11}
+	findings, err := before.CheckUpgrade(c.wall)
+	if len(findings) != 1 || !strings.HasSuffix(findings[0].Message, ": "+app+"@"+platform.String()) {
+		t.Errorf("got %v, %v", findings, err)
 	}
 }

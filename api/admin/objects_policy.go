@@ -332,6 +332,6 @@ func reviewAccess(_ context.Context, p *objectPlan) error {
 		verbs := strings.Join(loss.GetVerbs(), ", ")
 		p.warn("without the rule initial, these users lose " + verbs + " on **: " + joinFirst(loss.GetUsers()))
 	}
-	p.warn(r.warnings("an object of the kind InitialRule")...)
+	p.warn(r.warnings("'remove_initial_rule: true' (in the API, an object of the kind InitialRule)")...)
 	return nil
 }

@@ -47,8 +47,12 @@ type testRegions struct {
 
 // withRegions runs a test in simulated time. No store is added yet, eu has the layers, and the first node leads.
 func withRegions(t *testing.T, transit int64, nodes string, fn func(*testing.T, *testRegions)) {
+	withRegionsAt(t, meta.NewestVersion, transit, nodes, fn)
+}
+
+func withRegionsAt(t *testing.T, version uint32, transit int64, nodes string, fn func(*testing.T, *testRegions)) {
 	withCluster(t, func(t *testing.T, base *testCluster) {
-		base.must(`raise_version {version: %d}`, meta.NewestVersion)
+		base.must(`raise_version {version: %d}`, version)
 		c := &testRegions{testCluster: base, nodes: map[string]*Regions{}, stops: map[string]func(){}}
 		c.regions = map[string]*testRegion{"eu": {testStore: base.primary}, "us": {testStore: newTestStore()}, "ap": {testStore: newTestStore()}}
 		check(t, c.claim(t.Context(), "eu"))

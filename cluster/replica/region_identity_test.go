@@ -213,3 +213,20 @@ func TestOnlyTheLastStoreStaysInUse(t *testing.T) {
 		expectRemoved("")
 	})
 }
+
+func TestALostStoreIsRemovedBeforeFinalization(t *testing.T) {
+	withRegionsAt(t, meta.StoreIdentityVersion-1, testTransit, "eu1", func(t *testing.T, c *testRegions) {
+		c.pushMany(3)
+		c.addAll()
+		time.Sleep(time.Minute)
+		c.regions["us"].silent.Store(true)
+		time.Sleep(untilCopied)
+		for _, step := range []string{"REMOVE", "LOSE"} {
+			c.must(`change_region_store {region: "us" step: REGION_STORE_STEP_%s}`, step)
+			time.Sleep(2*retryDelay.Max + untilCopied)
+			if removed := c.stores().Named("us") == nil; removed != (step == "LOSE") {
+				t.Errorf("after %s: got %v", step, c.stores())
+			}
+		}
+	})
+}

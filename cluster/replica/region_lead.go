@@ -166,7 +166,7 @@ func (r *Regions) Lead(ctx context.Context) error {
 	wg.Go(func() { runStep(ctx, "start the refill of lost stores", r.claimLostStores) })
 	r.kept.compared.Store(nil)
 	wg.Go(func() { runStep(ctx, "copy the deleted layers that backups need", r.copyKeptLayers) })
-	check := &removalCheck{Regions: r}
+	check := &removalCheck{Regions: r, withoutCopies: map[uint64]bool{}}
 	wg.Go(func() {
 		runStep(ctx, "remove stores", func(ctx context.Context) error { return r.scan(ctx, check.mayAdvance) })
 	})
@@ -233,6 +233,8 @@ type removalCheck struct {
 	removal uint64
 	// damaged has an entry for each region whose layers that listing has read.
 	damaged map[string]bool
+	// withoutCopies has the results of hasNoCopies, by the log index of the removal.
+	withoutCopies map[uint64]bool
 }
 
 // mayAdvance reports whether a store is draining and its scan may continue. The scan relies on the recorded copies, so these are
@@ -273,22 +275,46 @@ func (c *removalCheck) mayAdvance(ctx context.Context, row *metav1.RegionStore) 
 }
 
 // checkSource returns an error while a draining store is unusable, because the comparisons of the backups, their layers and the audit
-// archive then omit it. A store that was declared lost is exempt.
-func (r *Regions) checkSource(ctx context.Context, stores []RegionStore, row *metav1.RegionStore) error {
+// archive then omit it. A store that was declared lost is exempt. Older command versions do not record the declaration, but it
+// leaves the store without recorded copies.
+func (c *removalCheck) checkSource(ctx context.Context, stores []RegionStore, row *metav1.RegionStore) error {
 	isUnusable := func(s RegionStore) bool { return s.Region == row.GetRegion() && !s.mayRespond() }
-	if row.GetLost() || !slices.ContainsFunc(stores, isUnusable) {
+	removal := row.GetChanged().GetIndex()
+	if row.GetLost() || c.withoutCopies[removal] || !slices.ContainsFunc(stores, isUnusable) {
 		return nil
 	}
-	system, _, err := r.currentStores(ctx)
-	if err != nil {
+	system, _, err := c.currentStores(ctx)
+	if err == nil && system.GetVersion() < meta.StoreIdentityVersion {
+		c.withoutCopies[removal], err = c.hasNoCopies(ctx, row.GetRegion())
+	}
+	if err != nil || c.withoutCopies[removal] {
 		return err
 	}
-	advice := "run"
-	if system.GetVersion() < meta.StoreIdentityVersion { // The declaration would not be recorded.
-		advice = "finalize the upgrade, and then run"
-	}
 	return storeError(row.GetRegion(), fmt.Errorf("its removal waits until it can be read: "+
-		"repair it; if it is destroyed, %s `pontoon region declare-lost %s`", advice, row.GetRegion()))
+		"repair it; if it is destroyed, run `pontoon region declare-lost %s`", row.GetRegion()))
+}
+
+// hasNoCopies reports whether no layer has a recorded copy in a region's store.
+func (r *Regions) hasNoCopies(ctx context.Context, region string) (bool, error) {
+	var cursor *metav1.ScrubCursor
+	for more, found := true, false; more; {
+		health.Progress(ctx)
+		err := r.localView(ctx, func(v *meta.View) (err error) {
+			var page []meta.ScrubLayer
+			page, more, err = v.ScrubLayers(cursor, meta.ScrubSlices, pageSize)
+			if more {
+				cursor = page[len(page)-1].Cursor()
+			}
+			stores := v.RegionStores()
+			isFirst := stores.Named(region).GetId() == stores.GetFirst()
+			found = isFirst || slices.ContainsFunc(page, func(l meta.ScrubLayer) bool { return stores.Has(l.Blob, region) })
+			return errors.Join(err, context.Cause(ctx))
+		})
+		if found || err != nil {
+			return false, err
+		}
+	}
+	return true, nil
 }
 
 func (r *Regions) checkNoImports(ctx context.Context, region string) error {

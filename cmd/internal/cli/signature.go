@@ -70,6 +70,10 @@ func (a *app) withRevocationRequest(req *adminv1.SetRevocationRequest, cmd *cobr
 		if err != nil {
 			return err
 		}
+		if !req.GetLift() {
+			status, _ := call(cmd.Context(), a, statusService, statusClient.GetStatus, &adminv1.GetStatusRequest{}) // may be denied
+			verb.Warn(a.err, revocationWarnings(status.GetCluster().GetVersion()))
+		}
 		return a.show(res, func(w io.Writer) {
 			target := r.GetWhat() + " " + res.GetRevocation().GetId() + " in " + r.GetRepositories()
 			if req.GetLift() {
@@ -81,7 +85,7 @@ func (a *app) withRevocationRequest(req *adminv1.SetRevocationRequest, cmd *cobr
 			if r.GetWhat() != "image" {
 				verb.Say(w, "caches in other clusters keep serving images that this registry deleted before an upgrade to "+
 					"command version 12, because their signatures are unknown: "+
-					"in those clusters, delete the cached repositories with `pontoon repo delete NAME`")
+					"if it had such an upgrade, delete the cached repositories there with `pontoon repo delete NAME`")
 			}
 			if r.GetRepositories() != "**" {
 				verb.Say(w, "copies in other repositories still pass, including future ones. "+
@@ -91,6 +95,19 @@ func (a *app) withRevocationRequest(req *adminv1.SetRevocationRequest, cmd *cobr
 		})
 	}
 	return cmd
+}
+
+// revocationWarnings returns the limits of a revocation at a command version, which is 0 if the caller may not read it.
+func revocationWarnings(version uint32) []string {
+	const fullRevocations = 12
+	const limits = "revoked images are still replicated, and their platforms and former releases can be pulled by digest"
+	switch {
+	case version == 0:
+		return []string{"if an admin has yet to finalize the upgrade to command version 12, " + limits}
+	case version < fullRevocations:
+		return []string{"until the upgrade is finalized, " + limits + ": upgrade all nodes, and run `pontoon cluster finalize`"}
+	}
+	return nil
 }
 
 // setRevocationTarget sets the kind and ID of r. Exactly one of the (kind, ID) pairs must have an ID.

@@ -41,7 +41,7 @@ func (n *Node) Examine(ctx context.Context, _ *adminv1.ExamineRequest) (*adminv1
 	all := parallelMap(members, func(m *adminv1.Member) memberResult { return n.checkMember(ctx, m) })
 	out := slices.Concat(diagnoseMembers(all, s.GetCluster()), diagnoseLinks(all), diagnoseSharedSettings(all),
 		diagnoseQuorum(s, n.InUse.Cluster.Alone()), diagnoseProtection(s), diagnoseRegions(s))
-	return out.withJobs(s.GetJobs()).report(), nil
+	return out.withJobs(out.withoutResolvedUpgradeCheck(s.GetJobs())).report(), nil
 }
 
 func (n *Node) checkMember(ctx context.Context, m *adminv1.Member) memberResult {

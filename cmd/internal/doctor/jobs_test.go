@@ -50,3 +50,12 @@ func TestAFindingIsMergedByOriginAndKeepsItsLevel(t *testing.T) {
 		}
 	}
 }
+
+func TestAResolvedFindingOfTheUpgradeCheckIsOmitted(t *testing.T) {
+	list := []*adminv1.JobHealth{{Name: "upgrade-check"}}
+	for want, all := range []findings{nil, note("upgrade", "not checked")} {
+		if got := all.withoutResolvedUpgradeCheck(list); len(got) != want {
+			t.Errorf("%v: got %v", all, got)
+		}
+	}
+}

@@ -2,8 +2,10 @@ package doctor
 
 import (
 	"context"
+	"slices"
 
 	"github.com/pontoon-registry/pontoon/meta"
+	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 )
 
 // checkUpgrade warns of the effects of finalizing a pending upgrade. Unlike the leader's job, it runs on the first upgraded node.
@@ -19,4 +21,12 @@ func (n *Node) checkUpgrade(ctx context.Context) (out findings) {
 		return note("upgrade", "the effects of a pending upgrade were not checked: %v", err)
 	}
 	return out
+}
+
+// withoutResolvedUpgradeCheck omits the leader's upgrade check if checkUpgrade has found nothing, because the job's result is older.
+func (all findings) withoutResolvedUpgradeCheck(list []*adminv1.JobHealth) []*adminv1.JobHealth {
+	if slices.ContainsFunc(all, func(f *adminv1.Diagnosis) bool { return f.GetCheck() == "upgrade" }) {
+		return list
+	}
+	return slices.DeleteFunc(slices.Clone(list), func(j *adminv1.JobHealth) bool { return j.GetName() == "upgrade-check" })
 }
