@@ -55,7 +55,7 @@ var upgradeChecks = []upgradeCheck{
 		"revoke or delete such platforms, and tag the other images"},
 	{version12, (*View).cachesDenyingPushers, "applies 'pulls: deny' to all clients of these caches, even to those that may push",
 		"exclude the caches from the policies"},
-	{version12, (*View).imagesDeniedToReaders, "denies pulls and promotions of these images to clients that may not push to the source",
+	{version12, (*View).imagesDeniedToReaders, "denies pulls and promotions of these images to read-only clients, and in caches to all",
 		"sign, rebuild or exempt them there, or, except in a cache, give push permission to the clients that promote them"},
 	{version12, (*View).cachesToEnforce, "makes registry-wide policies deny pulls in these caches, whose source a project controls",
 		"exclude them from the policies, or let a registry-wide admin configure them with a registry-wide remote"},

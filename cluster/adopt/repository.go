@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"maps"
 	"slices"
 
@@ -107,12 +108,12 @@ func (r *repository) detectSwitch(v *meta.View) error {
 // importChanges writes the new manifests and then the tags (ADOPT-4).
 func (r *repository) importChanges(ctx context.Context) error {
 	if r.switched && slices.ContainsFunc(slices.Collect(maps.Values(r.manifests)), r.deleted.MayOmit) {
-		source := r.req.GetStore()
+		command := fmt.Sprintf("`pontoon import in-place %s --reimport-deleted --repositories %s`", r.req.GetStore(), r.name)
 		if r.harbor != nil {
-			source += " --harbor " + r.req.GetHarbor()
+			command = fmt.Sprintf("`pontoon import in-place %s --harbor %s --reimport-deleted --repositories %s`",
+				r.req.GetStore(), r.req.GetHarbor(), r.name)
 		}
-		return r.reportSkip("", skipf(noteKept, "it may have been deleted here before the upgrade; to import it, run "+
-			"`pontoon import in-place %s --reimport-deleted --repositories %s`", source, r.name), nil)
+		return r.reportSkip("", skipf(noteKept, "it may have been deleted here before the upgrade; to import it, run %s", command), nil)
 	}
 	if r.harbor == nil && len(r.tags) == 0 && len(r.manifests) > 0 {
 		r.report.tagless.Add(1)

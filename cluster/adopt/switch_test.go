@@ -45,9 +45,9 @@ func TestPassSkipsARepositoryWhoseDeletionWouldBeUnknown(t *testing.T) {
 		})
 	}
 	addRepository("team/gone", time.Minute)
-	s.wait(int64(time.Hour))
+	s.wait(int64(12 * time.Hour))
 	s.do(`raise_version {version: 12}`)
-	addRepository("team/late", 2*time.Hour)
+	addRepository("team/late", 24*time.Hour)
 	s.pass(fromHarbor, "manifests: 1 blobs: 1 new_tags: 1 unchanged_tags: 1", "kept team/gone|--reimport-deleted")
 	s.expectTags("team/gone", nil)
 }
