@@ -66,6 +66,22 @@ func (s *Store) Inspect(ctx context.Context, uploads time.Duration) ([]Finding, 
 	}), nil
 }
 
+// IsPublic reports whether the first object under the root directory can be read without credentials. It is false if that is unknown.
+// It is not a part of Inspect, which runs periodically, because the owner of a bucket may alert on anonymous requests.
+func (s *Store) IsPublic(ctx context.Context) (public bool) {
+	_ = s.call(ctx, 0, func(ctx context.Context) error { // Check and Try report errors.
+		page, err := s.client.ListObjectsV2(ctx, &s3.ListObjectsV2Input{Bucket: &s.config.Bucket, Prefix: &s.prefix, MaxKeys: aws.Int32(1)})
+		if err != nil || len(page.Contents) == 0 || s.config.Authorize != nil {
+			return err
+		}
+		unsigned := func(o *s3.Options) { o.Credentials = nil }
+		_, err = s.client.HeadObject(ctx, &s3.HeadObjectInput{Bucket: &s.config.Bucket, Key: page.Contents[0].Key}, unsigned, noRetries)
+		public = err == nil
+		return nil
+	})
+	return public
+}
+
 // isSettingAbsent reports whether err means that the setting is not configured or not supported.
 func isSettingAbsent(err error) bool {
 	code, status := codeOf(err)

@@ -189,3 +189,18 @@ func TestInspectHandlesUnsupportedAndUnreadableSettings(t *testing.T) {
 		t.Errorf("cancelled: got %v", err)
 	}
 }
+
+func TestAPublicBucketIsDetected(t *testing.T) {
+	s, b := openWithProxy(t, Config{})
+	object := &s3.PutObjectInput{Bucket: &s.config.Bucket, Key: aws.String(s.prefix + "layer"), Body: strings.NewReader("x")}
+	if _, err := s.client.PutObject(t.Context(), object); err != nil {
+		t.Fatal(err)
+	}
+	if s.IsPublic(t.Context()) {
+		t.Error("a private bucket counts as public")
+	}
+	b.set(func(_ http.ResponseWriter, r *http.Request) bool { return r.Header.Get("Authorization") == "" })
+	if !s.IsPublic(t.Context()) {
+		t.Error("a bucket that accepts unsigned requests counts as private")
+	}
+}

@@ -145,6 +145,9 @@ func bucketFindings(prefix, resource string, settings []s3.Finding) (out finding
 func (t target) checkBackupRules(ctx context.Context) (out findings) {
 	settings, _ := t.inspect(ctx, t.backups) // probeBucket reports a bucket that does not respond
 	for _, f := range settings {
+		if f.Name == "public" {
+			out = append(out, warning("backup", "%s", f.Text)...)
+		}
 		if f.Grave && f.Name != "uploads" {
 			out = append(out, problem("backup", "the backup bucket has a rule that affects backups as it would affect layers: %s",
 				f.Text)...)
@@ -158,5 +161,10 @@ func (t target) inspect(ctx context.Context, open bucketOpener) ([]s3.Finding, e
 	if err != nil {
 		return nil, err
 	}
-	return s.Inspect(ctx, t.config.GC.Uploads)
+	found, err := s.Inspect(ctx, t.config.GC.Uploads)
+	if driver, isS3 := s.Driver.(*s3.Store); isS3 && err == nil && driver.IsPublic(ctx) {
+		found = append(found, s3.Finding{Name: "public", Text: "the bucket allows anonymous access, " +
+			"so layers and backups can be read without logging in. Remove the public access from its policy and ACLs"})
+	}
+	return found, err
 }
