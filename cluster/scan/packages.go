@@ -25,6 +25,7 @@ type trivyPackage struct {
 	Epoch                           int
 	SrcName, SrcVersion, SrcRelease string
 	Identifier                      struct{ PURL string }
+	Repository                      optional[struct{ Class string }]
 	Licenses                        []string
 }
 

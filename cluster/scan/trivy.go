@@ -183,7 +183,8 @@ func (y *trivy) scan(ctx context.Context, info scannerInfo, t target) (result, e
 	if err == nil && report.unassessed() == "" && !report.hasSystemVulnerabilities() {
 		report.lacksAdvisories, err = y.lacksAdvisories(report.Metadata.OS.Family, report.Metadata.OS.Name)
 	}
-	if err != nil {
+	report.mayLackAdvisories = errors.Is(err, errNoDatabase)
+	if err != nil && !report.mayLackAdvisories {
 		return result{}, err
 	}
 	return report.result(t)
@@ -204,7 +205,8 @@ type trivyReport struct {
 	// omitsPackages is true if Trivy ran without --list-all-pkgs.
 	omitsPackages bool
 	// lacksAdvisories is true if the database has no advisory for the release of the operating system.
-	lacksAdvisories bool
+	// mayLackAdvisories is true if that could not be checked.
+	lacksAdvisories, mayLackAdvisories bool
 }
 
 type trivyResult struct {
@@ -233,7 +235,7 @@ func (r trivyReport) result(t target) (out result, err error) {
 		packages = append(packages, part.Packages...)
 		// The target of operating system packages has the form "IMAGE (debian 12.1)".
 		if system, ok := strings.CutPrefix(part.Target, t.reference()+" ("); ok {
-			out.coverage = append(out.coverage, strings.TrimSuffix(system, ")"))
+			out.coverage = append(out.coverage, strings.TrimSuffix(system, ")")+r.caveats(part))
 		} else {
 			out.coverage = append(out.coverage, part.Type+" "+part.Target)
 		}

@@ -63,3 +63,20 @@ func (r trivyReport) unassessed() string {
 	}
 	return ""
 }
+
+// caveats describes the gaps in the check of an operating system that are too common to make an image count as unscanned.
+func (r trivyReport) caveats(system trivyResult) (text string) {
+	if r.mayLackAdvisories {
+		text = " (the database may lack this release)"
+	}
+	var skipped []string
+	for _, p := range system.Packages {
+		if p.Repository.value.Class == "third-party" {
+			skipped = append(skipped, p.Name)
+		}
+	}
+	if len(skipped) > 0 {
+		text += " (third-party packages not checked: " + strings.Join(skipped, ", ") + ")"
+	}
+	return text
+}

@@ -16,6 +16,8 @@ import (
 // databaseLockTimeout limits the wait for another process that has opened Trivy's database for writing.
 const databaseLockTimeout = 10 * time.Second
 
+var errNoDatabase = errors.New("the database is not accessible")
+
 // releaseBuckets has the prefix of each family's buckets in Trivy's database, and the number of version components that follow it
 // (pkg/vulnsrc/bucket in aquasecurity/trivy-db). Red Hat's advisories are not stored by release.
 var releaseBuckets = map[string]struct {
@@ -53,11 +55,14 @@ func withoutPatchLevel(family, release string) string {
 }
 
 // lacksAdvisories reports whether the database is known to have no advisory for a release, which Trivy reports like a clean one.
-// It is false if the database is on a server, elsewhere or private to another user. The caller holds y.database.
+// It returns errNoDatabase if the database is on a server, elsewhere or private to another user. The caller holds y.database.
 func (y *trivy) lacksAdvisories(family, release string) (lacks bool, err error) {
 	bucket := bucketOf(family, release)
-	if bucket == "" || y.env["TRIVY_SERVER"] != "" {
+	if bucket == "" {
 		return false, nil
+	}
+	if y.env["TRIVY_SERVER"] != "" {
+		return false, errNoDatabase
 	}
 	// The file is mapped into memory, so a damaged or truncated one would otherwise stop the node.
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
@@ -68,7 +73,7 @@ func (y *trivy) lacksAdvisories(family, release string) (lacks bool, err error) 
 	}()
 	db, err := bbolt.Open(y.databasePath(), 0, &bbolt.Options{ReadOnly: true, Timeout: databaseLockTimeout})
 	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrPermission) {
-		return false, nil
+		return false, errNoDatabase
 	}
 	if err != nil {
 		return false, fmt.Errorf("open Trivy's database: %w", err)

@@ -57,3 +57,16 @@ func TestAReleaseWithoutAdvisoriesIsUnassessed(t *testing.T) {
 		t.Errorf("the local database was read for a server: got %q, %v", got.unassessed, err)
 	}
 }
+
+func TestTheCoverageNamesWhatTrivyDidNotCheck(t *testing.T) {
+	image := sampleTarget().reference()
+	y := fakeTrivy(t, "0.70.0", `echo '{"SchemaVersion": 2, "ArtifactName": "`+image+`",
+		"Metadata": {"OS": {"Family": "debian", "Name": "14.0"}}, "Results": [{"Class": "os-pkgs", "Target": "`+image+` (debian 14.0)",
+		"Packages": [{"Name": "a"}, {"Name": "nginx", "Repository": {"Class": "third-party"}}]}]}'`)
+	y.env["TRIVY_SERVER"] = "http://trivy.test"
+	got, err := y.scan(t.Context(), scannerInfo{}, sampleTarget())
+	const want = "debian 14.0 (the database may lack this release) (third-party packages not checked: nginx)"
+	if err != nil || got.unassessed != "" || strings.Join(got.coverage, ", ") != want {
+		t.Errorf("got %q, %q, %v", got.coverage, got.unassessed, err)
+	}
+}
