@@ -225,6 +225,15 @@ func TestReferrersIncludeFallbackTag(t *testing.T) {
 	}
 }
 
+func TestASelfTagListsNoReferrers(t *testing.T) {
+	r := newRig(t, nil)
+	index := r.index(r.putManifest("a", "amd64", r.image("a", nil)))
+	d := r.putManifest("a", strings.Replace(sha(index), ":", "-", 1), index)
+	if all, _ := r.referrersOf("/v2/a/referrers/" + d); len(all) != 0 {
+		t.Errorf("%v", all)
+	}
+}
+
 func TestNonIndexFallbackTagIsIgnored(t *testing.T) {
 	r := newRig(t, nil)
 	subject := sha([]byte("odd"))

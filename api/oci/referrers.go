@@ -282,7 +282,7 @@ func (l *referrerList) fallbackIndex() ([]meta.Digest, error) {
 	if meta.KindOf(err) == metav1.Kind_KIND_UNKNOWN {
 		return nil, nil
 	}
-	if err != nil {
+	if err != nil || info.digest == l.subject { // `cosign copy` gives this tag to the subject itself
 		return nil, err
 	}
 	if info.blob != nil {
