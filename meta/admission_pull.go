@@ -30,6 +30,8 @@ type Pull struct {
 	Refusal error
 	// FailClosed is true if a policy that denies unscanned images is among the rules that deny the pull.
 	FailClosed bool
+	// DeniesLocalCopy is true if Refusal also applies to a host that has the image. A pending check does not stop such a host.
+	DeniesLocalCopy bool
 	// deniesPushers is true in a pull-through cache, where nobody can push or sign.
 	deniesPushers bool
 }
@@ -92,6 +94,7 @@ func (ev *evaluator) evaluatePull(rules []admissionRule, tag string, d Digest, b
 	if p.Refusal != nil {
 		row := ev.rows.repository(ev.repository)
 		inCache := isCached(row) || (row == nil && ev.proxyOf(ev.repository) != nil)
+		p.DeniesLocalCopy = KindOf(p.Refusal) == metav1.Kind_KIND_DENIED && ev.system.GetVersion() >= version12
 		p.deniesPushers = inCache && (p.FailClosed || ev.system.GetVersion() >= version12)
 	}
 	return p

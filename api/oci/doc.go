@@ -17,8 +17,8 @@
 //   - Every pull is recorded in the metadata, or else the loss of pulls is (see Handler.Run).
 //   - An upload that exceeds a quota is cancelled, before its body is read if its length is known and above 64 KiB.
 //   - The same rules apply to a pull whether its content is stored, cached or passed through, and to a preheat (see admission.go).
-//   - Signature and vulnerability policies never deny a HEAD or a scanner. They exempt callers who may push to the
-//     repository, except in a pull-through cache.
+//   - Signature and vulnerability policies never deny a scanner, and deny a HEAD only if it is a container runtime's pull.
+//     They exempt callers who may push to the repository, except in a pull-through cache.
 //   - Every error response is an OCI error body that says what was expected and what was received.
 //   - A pull-through cache contacts its upstream only after a View has authorized the caller for the repository that ?ns=
 //     maps to.

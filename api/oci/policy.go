@@ -2,6 +2,8 @@ package oci
 
 import (
 	"net/http"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/pontoon-registry/pontoon/meta"
@@ -12,13 +14,13 @@ import (
 // pulls, and adds their warnings to responses.
 
 // evaluatePolicy evaluates the policy for the pull of a manifest. body is nil unless the caller has read it. Scanners are
-// exempt, and so is a HEAD by digest, with which a pusher checks what it can skip.
+// exempt, and so is a HEAD by digest that is not a pull.
 func (c *call) evaluatePolicy(v *meta.View, d meta.Digest, body []byte) (meta.Pull, error) {
 	if !v.HasVerdictRules(c.name) || c.isScanner() {
 		return meta.Pull{}, nil
 	}
 	tag := c.requestedTag()
-	if tag == "" && c.r.Method == http.MethodHead {
+	if tag == "" && c.r.Method == http.MethodHead && !c.isRuntimePull() {
 		return meta.Pull{}, nil
 	}
 	if body == nil {
@@ -76,12 +78,23 @@ func (c *call) enforcePolicy(info *manifestInfo) (err error) {
 	return err
 }
 
-// policyDenial returns the policy's error unless the request is exempt. Builders send HEAD before they push.
+// policyDenial returns the policy's error unless the request is exempt.
 func (c *call) policyDenial(p meta.Pull) error {
-	if p.Refusal == nil || c.r.Method != http.MethodGet {
+	applies := c.r.Method == http.MethodGet || (p.DeniesLocalCopy && c.isRuntimePull())
+	if p.Refusal == nil || !applies {
 		return nil
 	}
 	return p.Denial(c.mayPush())
+}
+
+// isRuntimePull reports whether a HEAD is the pull of a container runtime, which sends nothing else if it has the image. containerd
+// also sends HEAD before a push, possibly before it logs in, but then names only the media type that it pushes.
+func (c *call) isRuntimePull() bool {
+	return c.isRuntime() && strings.Count(strings.Join(c.r.Header["Accept"], ","), "application/") > 1
+}
+
+func (c *call) isRuntime() bool {
+	return slices.ContainsFunc(containerRuntimes, func(prefix string) bool { return strings.HasPrefix(c.r.UserAgent(), prefix) })
 }
 
 // warnIfUnscanned warns a pusher that a vulnerability rule let the image pass without a scan. The local state already

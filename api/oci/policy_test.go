@@ -102,3 +102,23 @@ func TestVulnerabilityPolicyWarnsOrDeniesPulls(t *testing.T) {
 	r.gate(1, false)
 	warned("GET", "prod", true)
 }
+
+func TestAPolicyDeniesTheHeadWithWhichARuntimePulls(t *testing.T) {
+	const pushing, pulling = meta.MediaTypeImage + ", */*", meta.MediaTypeImage + ", " + meta.MediaTypeIndex + ", */*"
+	r := newRig(t, nil)
+	image := r.runnable("")
+	d := r.putManifest("a", "prod", image)
+	head := func(agent, accept string, status int) {
+		t.Helper()
+		for _, reference := range []string{"prod", d} {
+			r.want(r.do("HEAD", "/v2/a/manifests/"+reference, nil, "User-Agent", agent, "Accept", accept), status)
+		}
+	}
+	r.scanned(image, &metav1.Finding{Id: "CVE-1", Severity: metav1.Severity_SEVERITY_HIGH})
+	r.gate(0, true)
+	head("containerd/v2", pulling, http.StatusOK)
+	r.pullOnly()
+	head("containerd/v2", pushing, http.StatusOK)
+	head("notation/1.3", pulling, http.StatusOK)
+	head("containerd/v2", pulling, http.StatusForbidden)
+}

@@ -7,7 +7,6 @@ import (
 	"net/http"
 	"slices"
 	"strconv"
-	"strings"
 	"time"
 
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
@@ -232,7 +231,7 @@ func (c *call) completeProxied(info *manifestInfo) {
 	if !c.mayFetch() || c.stale || info.policy.Refusal != nil {
 		return
 	}
-	runtime := slices.ContainsFunc(containerRuntimes, func(prefix string) bool { return strings.HasPrefix(c.r.UserAgent(), prefix) })
+	runtime := c.isRuntime()
 	if runtime || c.r.Method == http.MethodGet {
 		c.Proxy.Complete(c.proxied, info.digest, runtime)
 	}

@@ -78,7 +78,7 @@ func TestTheChartScansWithTrivyAndDeniesAPull(t *testing.T) {
 	const policy = "vulnerability_policies: [{name: high, repositories: shop/**, severity: high, pulls: deny}]"
 	k.pipe(strings.NewReader(policy), "kubectl exec -i pontoon-0 -- pontoon policy apply - --yes")
 	k.await(`skopeo inspect --cert-dir certs --creds "shop:$(cat secret)" docker://localhost:5000/shop/hello:v1 2>&1 | grep 'denied.*CVE-2026-0002'`)
-	// A machine that has the image sends only HEAD requests, which no policy denies.
+	// The pod runs on a machine that lacks the image.
 	other := k.machines[0]
 	if other == k.run("kubectl -n shop get pod hello -o jsonpath='{.spec.nodeName}'") {
 		other = k.machines[1]
