@@ -19,7 +19,7 @@ const UnknownLine = "unknown"
 
 const htpasswdRecords = "htpasswd file"
 
-// removedLineKey returns the key of a SecretName with the line of a user who had roles when a node recorded the removal.
+// removedLineKey returns the key of a SecretName with the line of a user when a node recorded the removal.
 func removedLineKey(subject string) []byte {
 	return addName(nameKey(nil, rangeExternalID, "removed line"), subject)
 }
@@ -74,12 +74,9 @@ func (v *View) UnrecordedHtpasswdUsers(members []string) (map[string]string, err
 	return lines, v.err
 }
 
-// RemovedLine returns the removed line for which a name and its roles are reserved, or "". It leaves a store error to View.Err.
+// RemovedLine returns the line of a user whose removal is recorded, or "". It leaves a store error to View.Err.
 func (a Access) RemovedLine(subject string) string {
-	if row := lookup[metav1.SecretName](a.r, removedLineKey(subject)); row != nil && a.rules.Names(subject) {
-		return row.GetId()
-	}
-	return ""
+	return lookup[metav1.SecretName](a.r, removedLineKey(subject)).GetId()
 }
 
 // RejectsLine reports whether a line of a node's file has a name that is reserved for an account or for a removed line. A line that
@@ -92,7 +89,10 @@ func (a Access) RejectsLine(subject, node, line string) bool {
 		return a.HtpasswdLine(subject, node) == "" && !a.r.has(secretKey(nil, subject, line))
 	}
 	removed := a.RemovedLine(subject)
-	return removed != "" && line != removed && line != a.HtpasswdLine(subject, node)
+	if line == removed { // A node without a record, such as a standby, may have an old copy of the file.
+		return !a.r.has(addName(htpasswdUserKey(subject), node))
+	}
+	return removed != "" && a.rules.Names(subject) && line != a.HtpasswdLine(subject, node)
 }
 
 // hasHtpasswdRoles reports whether the roles of a name belong to a present or former user of an htpasswd file.
@@ -111,11 +111,12 @@ func (t accounts) noteHtpasswdUser(c *metav1.NotePassword) {
 	key, access := addName(htpasswdUserKey(subject), node), t.tx.access()
 	returns := !c.GetRemoved() && t.tx.has(key) && access.HtpasswdLine(subject, node) == ""
 	switch {
-	case returns, !t.tx.rules.Names(subject):
+	case returns, !c.GetRemoved() && !t.tx.rules.Names(subject):
 		t.releaseRemovedLine(subject)
 	case c.GetRemoved() && c.GetId() != UnknownLine:
 		t.tx.put(removedLineKey(subject), &metav1.SecretName{Id: cmp.Or(access.RemovedLine(subject), c.GetId())})
 	}
+	t.tx.noteRevocation(c.GetRemoved())
 	t.tx.put(key, row)
 	for _, s := range t.secretsOf(subject) {
 		switch {
