@@ -97,7 +97,7 @@ func (t *txn) runCleanupTask(c cleanupTask) (work int) {
 	case rangeFreeze:
 		t.expireFreezes(name)
 	case rangeEndedFreeze:
-		if len(t.endedFreezes(name, t.now())) == 0 {
+		if len(t.endedFreezes(name, t.now())) == 0 && len(t.freezes(name)) == 0 {
 			t.buf.del(c.key)
 		}
 	case rangeRename:

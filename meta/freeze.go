@@ -14,7 +14,7 @@ import (
 
 const (
 	rangeFreeze      byte = 0x50 // name first component, or ** -> Freezes
-	rangeEndedFreeze byte = 0x52 // the same key -> Freezes: each has the stamp of its end, and the deadline for the trash
+	rangeEndedFreeze byte = 0x52 // the same key -> Freezes: each has the time of its start, the index of its end, and its deadline
 )
 
 // freezeFeature declares the commands, key ranges and events of freezes.
@@ -196,7 +196,6 @@ func (t *change) setFreeze(c *metav1.SetFreeze) (*metav1.Result, error) {
 		return nil, t.noFreeze(pattern)
 	case c.GetTtl() == 0:
 		t.event(&metav1.Event{Action: metav1.Action_ACTION_END_FREEZE, Subject: pattern})
-		t.recordFreezeEnd(pattern)
 	case n == len(all) && (n >= 2*maxFreezes || (n >= maxFreezes && f.GetAuthority() != policy.Everything)):
 		return nil, tooLarge(metav1.Noun_NOUN_FREEZE, "freeze: the project has the maximum of %d: delete some, or use a pattern", n)
 	default:
@@ -204,6 +203,11 @@ func (t *change) setFreeze(c *metav1.SetFreeze) (*metav1.Result, error) {
 		t.putEmpty(dueKey(f.GetUntil(), freezeKey(nil, pattern)))
 		subject := fmt.Sprintf("%s for %ds: %s", pattern, c.GetTtl()/units.Second, c.GetReason())
 		t.event(&metav1.Event{Action: metav1.Action_ACTION_FREEZE, Subject: subject})
+	}
+	for _, ended := range all {
+		if !slices.Contains(others, ended) {
+			t.recordFreezeEnd(ended)
+		}
 	}
 	t.putFreezes(pattern, others)
 	return nil, nil
@@ -230,7 +234,7 @@ func (t *change) expireFreezes(pattern string) (rest []*metav1.Freeze) {
 			rest = append(rest, f)
 		} else {
 			t.event(&metav1.Event{Action: metav1.Action_ACTION_END_FREEZE, Subject: f.GetRepositories() + " expired"})
-			t.recordFreezeEnd(f.GetRepositories())
+			t.recordFreezeEnd(f)
 		}
 	}
 	t.putFreezes(pattern, rest)
@@ -251,15 +255,44 @@ func (r *rows) freezeKeepsTrash(project string, now int64) bool {
 	})
 }
 
-func (t *change) recordFreezeEnd(pattern string) {
+// recordFreezeEnd records a freeze that has ended or was replaced. Earlier records stay for as long as freezes follow each other.
+func (t *change) recordFreezeEnd(f *metav1.Freeze) {
 	if t.system.GetVersion() < version12 {
 		return
 	}
-	key := inRange(rangeEndedFreeze, freezeKey(nil, pattern))
-	ended := &metav1.Freeze{Repositories: pattern, Set: t.stamp(), Until: t.now() + trashAfterFreeze}
-	others := slices.DeleteFunc(t.endedFreezes(pattern, t.now()), func(f *metav1.Freeze) bool { return f.GetRepositories() == pattern })
+	key, others := inRange(rangeEndedFreeze, freezeKey(nil, f.GetRepositories())), t.endedFreezes(f.GetRepositories(), 0)
+	stamp := &metav1.Stamp{Index: t.index, ClusterTime: f.GetSet().GetClusterTime()}
+	ended := &metav1.Freeze{Repositories: f.GetRepositories(), Set: stamp, Until: t.now() + trashAfterFreeze}
 	t.putEmpty(dueKey(ended.GetUntil(), key))
-	t.put(key, &metav1.Freezes{Freezes: slices.Insert(others[:min(len(others), 2*maxFreezes)], 0, ended)})
+	t.put(key, &metav1.Freezes{Freezes: slices.Insert(others[:min(len(others), 4*maxFreezes)], 0, ended)})
+}
+
+// windowFrozenUntil is like trashFrozenUntil, for the end of a tag's trash window. It returns 0 once the gaps between the freezes after
+// that window add up to trashAfterFreeze, because a nightly freeze would otherwise keep the trash for ever.
+func (t *change) windowFrozenUntil(repository, tag string, deleted *metav1.Stamp) int64 {
+	until := t.trashFrozenUntil(repository, deleted)
+	if until == 0 {
+		return 0
+	}
+	all := append(t.endedFreezes(policy.Everything, 0), t.endedFreezes(repository, 0)...)
+	for _, f := range all {
+		f.Until -= trashAfterFreeze
+	}
+	all = slices.Concat(all, t.freezes(policy.Everything), t.freezes(repository))
+	start := func(f *metav1.Freeze) int64 { return f.GetSet().GetClusterTime() - t.system.GetSkipped() }
+	slices.SortStableFunc(all, func(a, b *metav1.Freeze) int { return cmp.Compare(start(a), start(b)) })
+	windowEnd := deleted.GetClusterTime() - t.system.GetSkipped() + Window(t.system, repository, tag)
+	var gaps, lastEnd int64
+	for _, f := range all {
+		if f.GetUntil() > windowEnd && policy.Covers([]string{f.GetRepositories()}, repository) {
+			gaps += max(0, start(f)-cmp.Or(lastEnd, start(f)))
+			lastEnd = max(lastEnd, f.GetUntil())
+		}
+	}
+	if gaps >= trashAfterFreeze {
+		return 0
+	}
+	return until
 }
 
 // trashFrozenUntil returns the deadline until which freezes keep content that was deleted at a stamp in the trash, or 0.

@@ -67,3 +67,28 @@ func TestTheTrashQuotaEvictsNothingThatAFreezeKeeps(t *testing.T) {
 	s.accept("push repo=p/b id=later digest=@later-layer size=10")
 	expectAfter(1, "held=[@newer]")
 }
+
+func TestTheTrashExpiresAfterOneDayBetweenFreezes(t *testing.T) {
+	for _, frozen := range []int64{1, 8, 14, 22} {
+		s := newStoryRunner(t)
+		s.accept("init version=12\nterm n=1 keep=30m")
+		s.accept("put repo=a/x digest=@m tags=v1\nput repo=a/y digest=@n tags=v1")
+		s.accept("delete-manifest repo=a/x digest=@m\ndelete-repo repo=a/y limit=10")
+		for h, unfrozen := int64(0), 0; unfrozen < 50; h++ {
+			if got := s.runEntry([]string{"content?"}); unfrozen < 24 && !strings.Contains(got, "held=[@m @n]") {
+				t.Fatalf("frozen for %dh a day: after %dh: got %s", frozen, h, got)
+			}
+			switch {
+			case h%24 >= frozen:
+				unfrozen++
+			case h%12 == 0: // renews the longer freezes
+				s.accept("freeze repos=a/** ttl=%dh why=nightly", frozen-h%24)
+			}
+			s.clock += hour
+			s.accept("tidy")
+		}
+		if v := s.view(); v.hasPrefix(prefixKey(nil, rangeHeld)) || v.hasPrefix(prefixKey(nil, rangeLife)) {
+			t.Errorf("frozen for %dh a day: the trash has not expired", frozen)
+		}
+	}
+}

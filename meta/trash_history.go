@@ -236,7 +236,11 @@ func valueAt(key []byte) Value {
 
 // endWindow releases a history entry whose trash window has ended, unless a freeze extends the window.
 func (t trash) endWindow(v Value) {
-	until := t.tx.trashFrozenUntil(v.Repository, v.GetEnded())
+	tag := v.Tag
+	if v.GetEnding() == metav1.Ending_ENDING_WITH_REPOSITORY { // it has the window of the repository
+		tag = ""
+	}
+	until := t.tx.windowFrozenUntil(v.Repository, tag, v.GetEnded())
 	if until == 0 || !v.Claims() {
 		t.release(v, metav1.Release_RELEASE_WINDOW)
 		return
@@ -320,7 +324,7 @@ func (t trash) purgeLife(l Life) (work int) {
 	if row == nil || t.tx.now() < row.GetUntil() {
 		return 0 // the repository was restored in the meantime
 	}
-	if until := t.tx.trashFrozenUntil(l.Repository, row.GetDeleted()); until != 0 {
+	if until := t.tx.windowFrozenUntil(l.Repository, "", row.GetDeleted()); until != 0 {
 		row.Until = until
 		t.putFormerLife(l, row)
 		return 0
