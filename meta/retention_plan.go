@@ -186,9 +186,10 @@ func (s *throttledScan) readTags(skippedSince func(index uint64) int64) (out []*
 func (s *throttledScan) addPulls(tags []*retention.Tag, lost *metav1.Stamp) {
 	table := s.pullTable(tags, lost)
 	for i := 0; i < len(tags) && s.step(); i++ {
-		if last := lastPull(table, Digest(tags[i].Image), lost); last.index > 0 {
-			tags[i].Pulled, tags[i].PulledWall = last.time, last.wall
-		}
+		t, d := tags[i], Digest(tags[i].Image)
+		t.Pulled, t.PulledWall = lastPull(table, d, lost).times()
+		t.OwnPull, t.OwnPullWall = lastPull(ownPulls{table}, d, lost).times()
+		t.SharedPull = t.OwnPull != t.Pulled
 	}
 }
 

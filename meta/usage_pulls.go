@@ -1,6 +1,8 @@
 package meta
 
 import (
+	"slices"
+
 	"github.com/pontoon-registry/pontoon/meta/retention"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
@@ -94,6 +96,14 @@ func (p *pullStamp) add(row *metav1.Pulls) {
 	p.index = max(p.index, row.GetLastIndex())
 }
 
+// times returns the cluster time, or retention.Never, and the wall time.
+func (p pullStamp) times() (clock, wall int64) {
+	if p.index == 0 {
+		return retention.Never, 0
+	}
+	return p.time, p.wall
+}
+
 // lostPull returns the last loss of pull counts as a pull of d, if d existed then. lost may be nil.
 func lostPull(facts pullFacts, d Digest, lost *metav1.Stamp) pullStamp {
 	if lost == nil || !facts.pushedBy(d, lost.GetIndex()) {
@@ -137,18 +147,28 @@ type pullTable struct {
 	// pushed has the push index of the images whose tags were written after pull counts were lost. All other images
 	// existed before the loss.
 	pushed map[Digest]uint64
+	// indexes counts the indexes that contain each manifest.
+	indexes map[Digest]int
 }
 
 func (p *pullTable) children(d Digest) []Digest           { return p.childrenOf[d] }
 func (p *pullTable) pullRow(d Digest) *metav1.Pulls       { return p.pulls[d] }
 func (p *pullTable) pushedBy(d Digest, index uint64) bool { return p.pushed[d] <= index }
 
+// ownPulls is a pullTable without the platforms that several indexes share.
+type ownPulls struct{ *pullTable }
+
+func (p ownPulls) children(d Digest) []Digest {
+	return slices.DeleteFunc(slices.Clone(p.childrenOf[d]), func(child Digest) bool { return p.indexes[child] > 1 })
+}
+
 // pullTable reads the pull data for the images of the given tags.
 func (s *throttledScan) pullTable(tags []*retention.Tag, lost *metav1.Stamp) *pullTable {
-	p := &pullTable{map[Digest][]Digest{}, map[Digest]*metav1.Pulls{}, map[Digest]uint64{}}
+	p := &pullTable{map[Digest][]Digest{}, map[Digest]*metav1.Pulls{}, map[Digest]uint64{}, map[Digest]int{}}
 	s.each(rangeChild, func(key, _ []byte) {
 		child, index := cutDigest(key)
 		p.childrenOf[Digest(index)] = append(p.childrenOf[Digest(index)], child)
+		p.indexes[child]++
 	})
 	s.each(rangePulls, func(key, value []byte) {
 		row := &metav1.Pulls{}

@@ -166,6 +166,24 @@ func TestRetentionRules(t *testing.T) {
 			a.pull(a.push("b"))
 			a.push("c", "d")
 		}, "b d 2", ""},
+		{"the pull of a shared platform displaces no other tag", "* 'keepLastPulled':2," + now, func(a trashFixture) {
+			a.pull(a.push("0", "a"))
+			platform := []meta.Digest{a.put(a.t, app, "amd64", nil, "")}
+			a.put(a.t, app, "b", platform, "", "b")
+			rebuild := a.put(a.t, app, "c", platform, "", "c")
+			a.push("new")
+			a.advanceDays(1)
+			a.pull(rebuild)
+			a.pull(platform[0])
+		}, "a b c new 5", ""},
+		{"a restore does not lose the last pull", "* 'keepLastPulled':2," + now, func(a trashFixture) {
+			d := a.push("a")
+			a.pull(d)
+			a.remove(d, "")
+			a.want("lead", "Restore", tagA+"}")
+			a.advanceDays(2)
+			a.pull(a.push("b", "c", "d"))
+		}, "a c d 3", ""},
 		{"never pulled counts from its push", "* 'keepPulled':7d," + now, func(a trashFixture) {
 			b := a.push("a", "b")
 			a.advanceDays(8)

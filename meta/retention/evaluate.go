@@ -44,6 +44,10 @@ type Tag struct {
 	// Origin is the wall time of the original push, and PulledWall is the wall time of Pulled. They decide the order for the rules
 	// that keep N tags. If Origin is 0, Revision, Pushed and Pulled decide it.
 	Origin, PulledWall int64
+	// SharedPull is true if Pulled is the pull of a platform that other images have too. OwnPull and OwnPullWall then replace Pulled
+	// and PulledWall in a second order, so that one pull does not fill the N places of a rule.
+	SharedPull           bool
+	OwnPull, OwnPullWall int64
 	// Alternative is a second possible value of Origin, such as the push time of a promoted tag's source. It is 0 if
 	// there is none, and Never if it is unknown. Rules keep the newest tags of both orders, so Alternative can only keep
 	// more tags.
@@ -163,13 +167,16 @@ func keepConditions(r *metav1.RetentionRule, matched []*Tag, now int64) (out []k
 	within("pulled or pushed within ", r.GetKeepPulled(), (*Tag).lastUsed)
 	// Both orders are needed. By pulls alone, a new build would be deleted before its first pull. By use alone, new
 	// builds would displace the images that are running.
-	among("pulled last", r.GetKeepLastPulled(), byPull)
-	among("pulled or pushed last", r.GetKeepLastPulled(), byUse)
-	if slices.ContainsFunc(matched, func(t *Tag) bool { return t.Copied }) {
-		among("pulled last, if it was pulled just before its import", r.GetKeepLastPulled(), byPossiblePull)
+	among("pulled last", r.GetKeepLastPulled(), ranking(byPull).own)
+	among("pulled or pushed last", r.GetKeepLastPulled(), ranking(byUse).own)
+	if slices.ContainsFunc(matched, func(t *Tag) bool { return t.SharedPull }) {
+		among("pulled last, counting the pulls of shared platforms", r.GetKeepLastPulled(), byPull)
+	}
+	if slices.ContainsFunc(matched, func(t *Tag) bool { return t.Copied || t.Restored }) {
+		among("pulled last, if it was pulled just before its import or restore", r.GetKeepLastPulled(), ranking(byPossiblePull).own)
 	}
 	if ambiguous {
-		among("pulled or pushed last, by the times at their source", r.GetKeepLastPulled(), ranking(byUse).alternative)
+		among("pulled or pushed last, by the times at their source", r.GetKeepLastPulled(), ranking(ranking(byUse).own).alternative)
 	}
 	within("younger than ", r.GetDeleteAfter(), pushed)
 	return out

@@ -35,9 +35,9 @@ func byPull(t *Tag) (int64, bool) {
 	return pullOffset + t.Pulled, true
 }
 
-// byPossiblePull is like byPull, but assumes that a copied tag was pulled until its import. Such a tag displaces no other.
+// byPossiblePull is like byPull, but assumes that a tag was pulled until its import or restore. Such a tag displaces no other.
 func byPossiblePull(t *Tag) (int64, bool) {
-	if t.Copied && t.Pulled < t.Pushed {
+	if (t.Copied || t.Restored) && t.Pulled < t.Pushed {
 		return pullOffset + t.Pushed, false
 	}
 	return byPull(t)
@@ -63,6 +63,16 @@ func (r ranking) alternative(t *Tag) (int64, bool) {
 	} else {
 		other.Origin = cmp.Or(t.Alternative, t.Origin)
 	}
+	return r(&other)
+}
+
+// own returns the same order without the pulls of shared platforms.
+func (r ranking) own(t *Tag) (int64, bool) {
+	if !t.SharedPull {
+		return r(t)
+	}
+	other := *t
+	other.Pulled, other.PulledWall = t.OwnPull, t.OwnPullWall
 	return r(&other)
 }
 
