@@ -273,7 +273,9 @@ func (t proxies) set(c *metav1.SetProxy) (*metav1.Result, error) {
 	if p.GetRemote() != "" {
 		t.tx.useRemote(p.GetRemote(), "proxy "+p.GetRepositories())
 	}
-	t.recordControl(old, p)
+	if err := t.recordControl(old, p); err != nil {
+		return nil, err
+	}
 	p.Set = t.tx.stamp()
 	t.tx.put(nameKey(nil, rangeProxy, proxyPrefix(p.GetRepositories())), p)
 	subject := fmt.Sprintf("remote=%s upstream=%s allow=%s ns=%s",

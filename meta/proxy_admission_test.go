@@ -93,3 +93,25 @@ func TestAProjectAdminCannotBypassAPolicyWithACache(t *testing.T) {
 		})
 	}
 }
+
+func TestAProjectAdminCannotStopThePullsOfTheOperatorsCache(t *testing.T) {
+	s := newStoryRunner(t)
+	s.accept("init version=12\nterm n=1\nremote name=hub shared\nrule name=lead who=user:lead role=admin repos=a/**")
+	s.accept(`set_verdict_policy {policy {%s}}`, signedProd)
+	set := func(as, prefix, allow string, denied bool) {
+		t.Helper()
+		got := s.runEntry([]string{fmt.Sprintf(`set_proxy %s{proxy {repositories: "%s**" remote: "hub" allow: %q} revision: %d}`,
+			as, prefix, allow, s.view().proxyAt(prefix).GetSet().GetIndex())})
+		if strings.Contains(got, "denied") != denied {
+			t.Errorf("%s%s with %s: got %s", as, prefix, allow, got)
+		}
+	}
+	const lead = "as=user:lead "
+	set("", "a/c/", "lib/**", false)
+	set(lead, "a/c/", "**", true)
+	set(lead, "a/c/", "lib/app", false)
+	s.accept("put fetched repo=a/c/lib/app digest=@m\nremove-proxy repos=a/c/**")
+	set(lead, "a/c/", "lib/**", true)
+	set(lead, "a/own/", "lib/**", false)
+	set(lead, "a/own/", "**", false)
+}

@@ -20,20 +20,28 @@ func projectProxyKey(p *metav1.Proxy) []byte {
 
 func usesProjectRemote(p *metav1.Proxy) bool { return RemoteOwners(p.GetRemote()) != policy.Everything }
 
-// recordControl records whether the project controls the source of a proxy that replaces old, which may be nil.
-func (t proxies) recordControl(old, p *metav1.Proxy) {
+// recordControl records whether the project controls the source of a proxy that replaces old, which may be nil. A project admin cannot
+// undo that, so such an admin's change is rejected if it would make a rule deny the pulls of an existing cache.
+func (t proxies) recordControl(old, p *metav1.Proxy) error {
 	if t.tx.system.GetVersion() < version12 {
-		return
+		return nil
 	}
 	newSource := old == nil || old.GetRemote() != p.GetRemote() || old.GetUpstream() != p.GetUpstream()
 	widened := slices.ContainsFunc(p.GetAllow(), func(pattern string) bool { return !policy.Covers(old.GetAllow(), pattern) })
-	byProject := !t.tx.rights.Allows(policy.Administer, policy.Everything)
+	byProject := (newSource || widened) && !t.tx.rights.Allows(policy.Administer, policy.Everything)
+	hasContent := t.tx.hasPrefix(append(prefixKey(nil, rangeRepository), proxyPrefix(p.GetRepositories())...))
+	takesOver := byProject && (old != nil || hasContent) && !t.tx.has(projectProxyKey(p))
 	switch {
-	case usesProjectRemote(p), byProject && (newSource || widened):
+	case takesOver && wouldDenyPulls(t.tx.verdicts, p):
+		return Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_PROXY,
+			"cache %s: if a project admin changes its source or allows more names, registry-wide policies deny its pulls: "+
+				"ask an admin of ** for this change, or create a cache with another prefix", p.GetRepositories())
+	case usesProjectRemote(p), byProject:
 		t.tx.putEmpty(projectProxyKey(p))
-	case newSource && !t.tx.hasPrefix(append(prefixKey(nil, rangeRepository), proxyPrefix(p.GetRepositories())...)):
+	case newSource && !hasContent:
 		t.tx.delIfExists(projectProxyKey(p))
 	}
+	return nil
 }
 
 // inProjectProxy reports whether a repository is cached from a source that its project controls, or did control.
@@ -104,21 +112,19 @@ func earlierProjectProxies(a Access) []*metav1.Proxy {
 	})
 }
 
+// wouldDenyPulls reports whether a registry-wide rule denies the pulls of a proxy only if a project controls its source.
+func wouldDenyPulls(registry *metav1.VerdictPolicy, p *metav1.Proxy) bool {
+	applies := func(r admissionRule) bool {
+		return checksOnlyMoves(r) && mayOverlap(r.GetRepositories(), p.GetRepositories())
+	}
+	return slices.ContainsFunc(registry.GetRequirements(), func(r *metav1.Requirement) bool { return applies(r) }) ||
+		slices.ContainsFunc(registry.GetGates(), func(g *metav1.Gate) bool { return applies(g) })
+}
+
 // cachesToEnforce returns the patterns of the proxies in which version 12 makes a rule deny pulls.
 func (v *View) cachesToEnforce(int64) (patterns []string) {
-	var checked []string
-	for _, rule := range v.verdicts.GetRequirements() {
-		if checksOnlyMoves(rule) {
-			checked = append(checked, rule.GetRepositories()...)
-		}
-	}
-	for _, rule := range v.verdicts.GetGates() {
-		if checksOnlyMoves(rule) {
-			checked = append(checked, rule.GetRepositories()...)
-		}
-	}
 	for _, p := range earlierProjectProxies(v.Access()) {
-		if mayOverlap(checked, p.GetRepositories()) {
+		if wouldDenyPulls(v.verdicts, p) {
 			patterns = append(patterns, p.GetRepositories())
 		}
 	}

@@ -158,6 +158,9 @@ func setCache(s *Site, p *Prediction, op Op) {
 	if len(s.aliasesIn(op.Project)) > 0 {
 		p.Refuse(AliasReserved, Refused)
 	}
+	if len(s.reposOf(op.Project)) > 0 && !s.OwnSource[op.Project] && !s.can(op.User, "administer", "**") {
+		p.Tolerate(Refused) // if a registry-wide rule would deny the pulls of the operator's cache
+	}
 	p.Commit = func(Result) {
 		s.Caches[op.Project] = &Cache{op.Name, op.Repo, op.Mode == "keep-removed-tags"}
 		s.OwnSource[op.Project] = op.Name != Remote
