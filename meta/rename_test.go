@@ -18,7 +18,7 @@ var (
 	movedRanges = []byte{
 		rangeRepository, rangeManifest, rangeChild, rangeReferrer, rangePulls, rangeReference, rangeAbsent, rangeGrace, rangeGraced,
 		rangeDeparted, rangeTag, rangeTagged, rangeTagsByTime, rangePin, rangeDescription, rangeReadme, rangeVerdict, rangeAttachments,
-		rangeHistory, rangeClaim, rangeHeld, rangeHold, rangeAttached, rangeMoved, rangePendingDeletion, rangeFormerTag,
+		rangeHistory, rangeClaim, rangeHeld, rangeHold, rangeAttached, rangeMoved, rangePendingDeletion, rangeFormerTag, rangeRestoredTag,
 	}
 	// droppedRanges lose their rows with the old name, which are computed again on demand.
 	droppedRanges = []byte{rangeWanted, rangeTargetVerdict}
@@ -216,7 +216,7 @@ func TestRenameCanBeFinishedOrCanceledAfterARestoreToEachStep(t *testing.T) {
 		s := fullRepository(t)
 		before := s.view()
 		for _, r := range slices.Concat(movedRanges, droppedRanges) {
-			if len(rowsOf(before, r)) == 0 && r != rangeFormerTag { // new in version 12: see TestFormerTagsMoveAndEndWithTheirRepository
+			if len(rowsOf(before, r)) == 0 && r != rangeFormerTag && r != rangeRestoredTag { // new in version 12: see TestFormerTagsMoveAndEndWithTheirRepository
 				t.Fatalf("fullRepository has no row in the range %q", rangeName(r))
 			}
 		}

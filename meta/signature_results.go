@@ -39,6 +39,7 @@ var verdictFeature = feature{
 		{rangeDeletedVerdict, "deleted verdict", restoreNewest},
 		{rangeTargetVerdict, "target verdict", restoreKeep},
 		{rangeRevokedChild, "revoked child", restoreKeep},
+		{rangeRestoredTag, "restored tag", restoreKeep},
 	},
 	actions: actionNames{
 		metav1.Action_ACTION_SET_VERDICT_POLICY: "verdict.apply",

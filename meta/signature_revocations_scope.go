@@ -13,6 +13,10 @@ import (
 // child, unless the index is revoked by then. Like a revocation, it then outlives the repository.
 const rangeRevokedChild byte = 0x8b // name repository, digest child, digest index -> nothing
 
+// rangeRestoredTag has the former tags of a manifest that was restored into a reused name, whose history lacks them. A row is deleted
+// with its manifest.
+const rangeRestoredTag byte = 0x8c // name repository, digest, name tag -> nothing
+
 // mayBeRevoked reports whether an index is revoked in some repository, or was part of a deleted index.
 func (r *rows) mayBeRevoked(repository string, index Digest) bool {
 	return len(r.revocations(metav1.Revoked_REVOKED_IMAGE, index.Bytes())) > 0 ||
@@ -46,9 +50,15 @@ func (t *change) keepChildren(l Life, d Digest, row *metav1.Manifest) {
 }
 
 // forgetIndexes deletes the rows in rangeRevokedChild of a platform that is neither live nor in the trash any more. A nested index keeps
-// its rows, because its platforms may remain.
+// its rows, because its platforms may remain. It also deletes the rows in rangeRestoredTag.
 func (t *change) forgetIndexes(repository string, d Digest, row *metav1.Manifest) {
-	if t.system.GetVersion() < version12 || len(row.GetChildren()) > 0 {
+	if t.system.GetVersion() < version12 {
+		return
+	}
+	for _, tag := range t.restoredTags(repository, d) {
+		t.del(addName(inRepository(nil, rangeRestoredTag, repository, d), tag))
+	}
+	if len(row.GetChildren()) > 0 {
 		return
 	}
 	prefix, n := inRepository(nil, rangeRevokedChild, repository, d), 0
@@ -126,10 +136,39 @@ func (ev *evaluator) revokedUnderFormerTag(rule admissionRule, d Digest) bool {
 	if !ev.extendsRevocations() || ev.findRevocation(d) == nil {
 		return false
 	}
-	hadTag := slices.ContainsFunc(slices.Concat(ev.lineage(d).all, ev.deletedIndexes(d)), func(each Digest) bool {
-		return slices.ContainsFunc(ev.formerTags(ev.life(ev.repository), each), func(v Value) bool { return appliesToTag(rule, v.Tag) })
+	tags := append(ev.formerTagNames(ev.life(ev.repository), d), ev.restoredTags(ev.repository, d)...)
+	return appliesToAnyTag(rule, tags) && ev.failsByRevocation(rule, d)
+}
+
+// formerTagNames returns the former tags of a manifest and of its indexes in a life.
+func (ev *evaluator) formerTagNames(l Life, d Digest) (tags []string) {
+	for _, each := range slices.Concat(ev.lineage(d).all, ev.deletedIndexes(d)) {
+		for _, v := range ev.formerTags(l, each) {
+			tags = append(tags, v.Tag)
+		}
+	}
+	return tags
+}
+
+// keepFormerTags fills rangeRestoredTag for a manifest that is restored from a deleted repository.
+func (t *change) keepFormerTags(l Life, d Digest) {
+	if t.system.GetVersion() < version12 {
+		return
+	}
+	ev := &evaluator{rows: &t.rows, system: t.system, repository: l.Repository}
+	for _, tag := range ev.formerTagNames(l, d) {
+		t.putEmpty(addName(inRepository(nil, rangeRestoredTag, l.Repository, d), tag))
+	}
+}
+
+func (r *rows) restoredTags(repository string, d Digest) (tags []string) {
+	prefix := inRepository(nil, rangeRestoredTag, repository, d)
+	r.scan(prefix, nil, func(k, _ []byte) bool {
+		tag, _ := cutName(k[len(prefix):])
+		tags = append(tags, tag)
+		return true
 	})
-	return hadTag && ev.failsByRevocation(rule, d)
+	return tags
 }
 
 // concernsRevocation reports whether a signature policy applies to a revoked image, or would reject it under another tag because of the

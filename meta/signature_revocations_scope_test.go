@@ -169,3 +169,43 @@ func TestCleanupKeepsTheIndexThatSignsATaggedPlatform(t *testing.T) {
 		t.Errorf("gc.untagged deletes %d manifests, %v", len(garbage), err)
 	}
 }
+
+func TestARevocationOutlastsARestoreIntoAReusedName(t *testing.T) {
+	for _, kind := range []string{"IMAGE", "KEY"} {
+		c := newAdmissionFixture(t, twoSigners+strings.Replace(signedPulls, "}", ` tags: "prod"}`, 1))
+		platform := c.image("bad")
+		bad, life := c.releaseIndex(platform), c.view().life(app)
+		c.must(c.put(app, bad, "dev", "prod"))
+		c.must(c.text(`delete_tag {repository: %q tag: "prod"}`, app))
+		c.must(c.revoke(kind, map[string][]byte{"IMAGE": bad.Bytes(), "KEY": sumOf("ci")}[kind], ""))
+		expire := func() {
+			c.wall += 8 * units.Day
+			c.must(c.text(`tidy {}`))
+		}
+		c.must(c.text(`delete_repository {repository: %q limit: 1000}`, app))
+		c.image("next")
+		steps, err := c.view().History().RestoreInto(c.view().lastValues(life, "dev")[0], Point{}, 0)
+		c.must(err)
+		for _, step := range steps {
+			c.must(c.do(&metav1.Command{Kind: &metav1.Command_RestoreContent{RestoreContent: step}}))
+		}
+		c.examine(app, bad)
+		for range 3 {
+			c.pulls("", bad, "denied")
+			c.pulls("", platform, "denied")
+			expire()
+		}
+		c.must(c.rename("a/new"))
+		for !renameEnded(c.view().rename(app)) {
+			c.must(c.do(RenameStep(app, "a/new")))
+		}
+		pull, err := c.view().JudgePull("a/new", "", bad, c.wall)
+		c.must(err)
+		c.expect(pull.Refusal, "denied")
+		c.must(c.text(`delete_repository {repository: "a/new" limit: 1000}`))
+		expire()
+		if n := c.rowsIn(rangeRestoredTag); n > 0 {
+			t.Errorf("%d rows outlive their manifests", n)
+		}
+	}
+}

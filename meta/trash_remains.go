@@ -14,17 +14,19 @@ type Remnants struct {
 	Deleted []Life
 	// Emptied reports whether the deletion will remove a value from the trash.
 	Emptied func(Value) bool
+	// SkipShared omits the platforms that other images use.
+	SkipShared bool
 }
 
 // Describe returns a message for an image that remains, with the commands that erase it. If the image is erased, it returns a message
-// for each platform that remains although no other image uses it.
-func (m Remnants) Describe(image Digest) (messages []string, err error) {
+// for each platform that remains. children are those of an image that is no longer stored.
+func (m Remnants) Describe(image Digest, children ...Digest) (messages []string, err error) {
 	r, repository := m.Guard.access.r, m.Guard.repository
 	reachable([]Digest{image}, func(d Digest) (platforms []Digest) {
 		state := "in the trash"
 		if row := r.manifest(repository, d); row != nil {
 			reason := r.keepReason(repository, d, row, m.Guard.access.now)
-			if reason != "" && d != image {
+			if m.SkipShared && reason != "" && d != image {
 				return nil
 			}
 			state = strings.TrimSuffix("in the repository and can still be pulled: "+reason, ": ")
@@ -43,9 +45,15 @@ func (m Remnants) Describe(image Digest) (messages []string, err error) {
 				platforms = append(platforms, Digest(child))
 			}
 		}
-		return platforms
+		return append(platforms, children...)
 	})
 	return messages, r.err
+}
+
+// Descendants returns the manifests that an index contains, directly or through other indexes.
+func (v *View) Descendants(repository string, d Digest) ([]Digest, error) {
+	_, all := v.leaves(repository, d)
+	return all[1:], v.err
 }
 
 // InUse reports whether a manifest has a tag, or is in an index of the repository.

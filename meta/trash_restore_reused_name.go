@@ -28,6 +28,7 @@ func (t *txn) restoreDeleted(l Life, c *metav1.RestoreContent) error {
 			return conflict(metav1.Noun_NOUN_PROXY, "repository %s: the deleted repository was a pull-through cache, "+
 				"and its images cannot be restored into a repository that takes pushes", l.Repository)
 		}
+		t.keepFormerTags(l, d)
 		return t.restoreManifest(l, d)
 	})
 }

@@ -128,15 +128,16 @@ func (e *emptying) add(v callerView, value meta.Value) bool {
 		return false
 	}
 	image, lines := meta.Digest(value.GetDigest()), &e.remnants
+	isBulk := e.tag == "" && e.digest == ""
 	if v.InUse(value.Repository, image) {
-		if e.tag == "" && e.digest == "" {
+		if isBulk {
 			e.unlisted++
 			return true
 		}
 		lines = &e.inUse
 	}
 	if len(*lines) <= maxRemnants {
-		found, err := v.remnants(value.Repository, image, selects)
+		found, err := v.remnants(value.Repository, meta.Remnants{Emptied: selects, SkipShared: isBulk}, image)
 		*lines, e.err = distinct(append(*lines, found...)), cmp.Or(e.err, err)
 	}
 	return true
@@ -160,13 +161,14 @@ func (e *emptying) describeRemains() string {
 	return strings.Join(lines, "\n")
 }
 
-// remnants describes what remains of an image once the values that satisfy emptied have left the trash.
-func (v callerView) remnants(repository string, d meta.Digest, emptied func(meta.Value) bool) ([]string, error) {
+// remnants describes what remains of an image once the values that satisfy m.Emptied have left the trash.
+func (v callerView) remnants(repository string, m meta.Remnants, d meta.Digest, children ...meta.Digest) ([]string, error) {
 	deleted, err := v.visibleDeleted(repository)
 	if err != nil {
 		return nil, err
 	}
-	return meta.Remnants{Guard: v.guard(repository), Deleted: deleted, Emptied: emptied}.Describe(d)
+	m.Guard, m.Deleted = v.guard(repository), deleted
+	return m.Describe(d, children...)
 }
 
 // erasure returns when content that is permanently deleted now will leave the blob store.
@@ -225,22 +227,27 @@ func (l Lifecycle) deletionTimes(
 // gets the reason why the image is not erased.
 func (h historyService) deleteImage(ctx context.Context, c *metav1.Command, digest string, preview bool, erasure *adminv1.Erasure) error {
 	c.Envelope = envelope(ctx)
-	if !preview {
-		if _, err := h.ledger.Propose(ctx, c); err != nil {
-			return err
-		}
-	}
 	d, err := meta.ParseDigest(digest)
+	repository := cmp.Or(c.GetDeleteTag().GetRepository(), c.GetDeleteManifest().GetRepository())
+	var children []meta.Digest
+	if err == nil && erasure != nil {
+		err = viewAsCaller(ctx, h.ledger, repository, func(v callerView) (err error) {
+			children, err = v.Descendants(repository, d)
+			return err
+		})
+	}
+	if err == nil && !preview {
+		_, err = h.ledger.Propose(ctx, c)
+	}
 	if err != nil || erasure == nil {
 		return err
 	}
-	repository := cmp.Or(c.GetDeleteTag().GetRepository(), c.GetDeleteManifest().GetRepository())
 	return viewAsCaller(ctx, h.ledger, repository, func(v callerView) error {
 		if preview {
 			after, _ := v.Suppose(c) // after a rejection, the image remains
 			v.View = cmp.Or(after, v.View)
 		}
-		remnants, err := v.remnants(repository, d, func(meta.Value) bool { return false })
+		remnants, err := v.remnants(repository, meta.Remnants{Emptied: func(meta.Value) bool { return false }}, d, children...)
 		erasure.Remains = strings.Join(remnants, "\n")
 		return err
 	})

@@ -195,7 +195,15 @@ func (r *restoreCall) restoreLife(ctx context.Context, life meta.Life) error {
 			return err
 		}
 	}
-	if l.begun {
+	isNamed := r.wantsDeletedRepositories() && r.GetRepositories() == life.Repository
+	if isNamed && l.former != nil && l.hasTrash && !l.hasRestorable && !l.begun { // its earlier trash cannot be restored without it
+		r.found, l.begun = true, !r.GetPreview()
+		r.warnings = append(r.warnings, "the repository is restored without images: see `pontoon trash list "+life.Repository+"`")
+		if l.begun {
+			_, err = propose(ctx, r.ledger, l.repositoryCommand(false))
+		}
+	}
+	if l.begun && err == nil {
 		_, err = propose(ctx, r.ledger, l.repositoryCommand(true))
 	}
 	return err
@@ -235,6 +243,8 @@ type lifeRestore struct {
 	// former is nil unless the repository is deleted. begun means that it has been created again, and is still hidden.
 	former *metav1.FormerLife
 	begun  bool
+	// hasTrash is true if any value is in the trash, and hasRestorable if a selected one is.
+	hasTrash, hasRestorable bool
 	// merge is true if the values of a deleted repository are restored into the one that has its name now. former is nil then.
 	merge bool
 	// deleted is the log index of the repository's deletion, or 0. warnedOfTags means that warnIfOmitted has added its warning.
@@ -291,6 +301,7 @@ func (l *lifeRestore) omitsTag(h meta.History, v meta.Value) bool {
 
 func (l *lifeRestore) addValue(ctx context.Context, v callerView, value meta.Value) {
 	l.warnIfOmitted(v.History(), value)
+	l.hasTrash = l.hasTrash || value.Claims()
 	d := meta.Digest(value.GetDigest())
 	name := cmp.Or(value.Tag, string(d))
 	if name == l.last || !l.wants(value) || l.omitsTag(v.History(), value) {
@@ -298,6 +309,7 @@ func (l *lifeRestore) addValue(ctx context.Context, v callerView, value meta.Val
 	}
 	now := v.History().Now(value)
 	l.last, l.found = name, true
+	l.hasRestorable = l.hasRestorable || value.Claims()
 	if now != "" && l.former != nil && !l.GetPreview() && !l.hasTagOrDigest() && l.GetRun() == 0 {
 		l.begun = true // by an interrupted call
 	}

@@ -214,3 +214,29 @@ func TestTagLimitsDoNotDependOnTheLengthOfTheHistory(t *testing.T) {
 		f.want("robot", "RemoveManifest", imageOf(d)+"}", "heldUntil")
 	}
 }
+
+func TestErasingNamesAPlatformThatAnotherIndexKeeps(t *testing.T) {
+	f := newTrashFixture(t)
+	platform := f.put(t, app, "amd64", nil, "")
+	first := f.put(t, app, "build 1", []meta.Digest{platform}, "", "a")
+	f.put(t, app, "build 2", []meta.Digest{platform}, "", "a")
+	stays, advice := platform.String()+" stays in the repository", first.String()+" --permanent"
+	f.want("lead", "RemoveTag", tagA+",'forEver':true,'preview':true}", stays, advice)
+	f.want("lead", "RemoveTag", tagA+",'forEver':true}", stays, advice)
+	third := f.put(t, app, "build 3", []meta.Digest{platform}, "", "b")
+	f.remove(third, "")
+	f.want("lead", "EmptyTrash", imageOf(third)+"}", stays, advice)
+	f.remove(first, ",'forEver':true", "!remains")
+	f.wantState("0")
+}
+
+func TestAnEmptiedRepositoryCanBeRestored(t *testing.T) {
+	f := newTrashFixture(t)
+	f.remove(f.push("a"), "")
+	f.want("root", "RemoveRepository", "{'name':'pay/app'}")
+	f.want("lead", "Restore", wholeApp+",'preview':true}", "without images")
+	f.want("lead", "Restore", tagA+"}", "restore that first")
+	f.want("lead", "Restore", wholeApp+"}", "without images")
+	f.want("lead", "Restore", tagA+"}", "!refusal")
+	f.wantState("a 1")
+}

@@ -170,14 +170,14 @@ func (s *Site) revocationOf(key string, w Write) compliance {
 
 // checkFormerTagsOnPull applies the signature rules of the former tags of a revoked image and its indexes.
 func (s *Site) checkFormerTagsOnPull(p *Prediction, op Op, r *Repo, image string) {
-	for _, f := range r.History {
+	for i, f := range slices.Concat(r.History, s.mergedTags) {
 		if f.Tag == "" || !slices.Contains(withChildren(f.Image), image) {
 			continue
 		}
 		for _, rule := range s.policyRules(op.Repo, f.Tag) {
 			if rule.Key != "" && rule.RefusePulls && !s.exemptFromPolicies(op) {
 				revoked := s.revocationOf(rule.Key, Write{Repo: op.Repo, Image: image})
-				if !s.revoked([]string{image}, op.Repo) || (f.Image != image && !r.Manifests[f.Image]) {
+				if i >= len(r.History) || !s.revoked([]string{image}, op.Repo) || (f.Image != image && !r.Manifests[f.Image]) {
 					revoked = min(revoked, undecided)
 				}
 				p.require(min(revoked, s.evaluateForPull(rule, op.Repo, image, keys(r.Manifests))), PolicyOnPull)

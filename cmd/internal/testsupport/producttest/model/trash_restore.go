@@ -127,7 +127,12 @@ func (s *Site) restoreValues(p *Prediction, op Op, from *Repo, values []Former) 
 		writes, references = append(writes, w), append(references, Reference(f.Tag, f.Image))
 		certain = append(certain, len(one.failures) == 0)
 	}
-	p.Attempt = func() { s.leftovers[op.Repo] = verified }
+	p.Attempt = func() {
+		s.leftovers[op.Repo] = verified
+		if from != s.Repos[op.Repo] {
+			s.mergedTags = append(s.mergedTags, from.History...)
+		}
+	}
 	if len(writes) == 0 {
 		for _, reason := range rejection.reasons {
 			p.Refuse(reason, append(rejection.failures, Refused)...)
@@ -173,15 +178,20 @@ func restoreRepo(s *Site, p *Prediction, op Op) {
 		from = deleted[last]
 	}
 	values := from.latest(func(f Former) bool { return f.Ended == from.Ended })
-	if len(values) == 0 {
+	returns := !exists && len(from.trashed()) > 0
+	isBlocked := s.Aliases[op.Repo] != "" || s.frozen(op.Repo) || (s.isCache(op.Repo) && from.Cached == nil)
+	switch {
+	case len(values) > 0:
+		s.restoreValues(p, op, from, values)
+	case returns && isBlocked:
+		p.Refuse(Restorable, Refused, NotFound)
+	case returns:
+		p.Expect(Restorable)
+	default:
 		s.checkExists(p, op.Repo)
 		p.Expect(Restorable)
-		return
 	}
-	s.restoreValues(p, op, from, values)
-	nameFree := !exists && s.Aliases[op.Repo] == ""
-	mixes := s.isCache(op.Repo) && from.Cached == nil
-	if nameFree && !s.frozen(op.Repo) && !mixes && slices.ContainsFunc(values, func(f Former) bool { return f.Held }) {
+	if returns && !isBlocked {
 		p.Attempt = func() {
 			s.Repos[op.Repo], s.Deleted[op.Repo] = from, slices.Concat(deleted[:last], deleted[last+1:])
 			s.restoreAliases(op.Repo, from)

@@ -73,7 +73,9 @@ type Site struct {
 	covered   []string                 // the events that the running webhooks covered at the last list-deliveries
 	lostLogin []string                 // the remotes whose password was ever revoked
 	aged      map[string]*agedRepo
-	files     map[string]*backupFile
+
+	mergedTags []Former // the history of the deleted repositories that images were restored from
+	files      map[string]*backupFile
 }
 
 // New returns the state of new sites, in which only Operator has permissions.
