@@ -105,8 +105,8 @@ type evaluator struct {
 	trees          map[Digest]tree
 	rulingCache    map[rulingKey]Ruling
 	signatureInfos map[Digest]*signatureInfo
-	// statements caches VEX statements by platform and scanner.
-	statements map[string]*metav1.AttachmentReport
+	// statements caches VEX statements.
+	statements map[vexKey]*imageVEX
 	lineages   map[Digest]relatives
 }
 
@@ -253,6 +253,9 @@ func (ev *evaluator) ruling(rule admissionRule, d Digest) Ruling {
 		r = ev.checkVulnerabilities(rule, d)
 	}
 	r.Rule, r.RefusePulls = rule.GetName(), rule.GetRefusePulls()
+	if r.Standing == Unmet && r.RefusePulls && policyProject(r.Rule) == "" && ev.inProjectProxy(ev.repository) {
+		r.Why += " (a project chose this cache's source, so the policy denies pulls)"
+	}
 	if ev.rulingCache == nil {
 		ev.rulingCache = map[rulingKey]Ruling{}
 	}

@@ -167,33 +167,41 @@ func (s *sourceSearch) searchSubject(subject Digest) {
 	if s.read > maxSourceManifests {
 		return
 	}
-	for _, tag := range tagsOfSubject(subject) {
-		if strings.HasSuffix(tag, ".att") || strings.HasSuffix(tag, ".sbom") {
-			s.searchManifest(Digest(s.v.tag(s.image.Repository, tag).GetDigest()), "tag")
-		}
-	}
-	prefix := inRepository(nil, rangeReferrer, s.image.Repository, subject)
-	s.v.scan(prefix, nil, func(k, _ []byte) bool {
-		_, d := cutName(k[len(prefix):])
-		s.searchManifest(Digest(d), "referrer")
+	s.v.eachAttachment(s.image.Repository, s.image.Digest, subject, func(d Digest, place string) bool {
+		s.searchManifest(d, place)
 		return s.read <= maxSourceManifests
 	})
-	if subject == s.image.Digest {
+}
+
+// eachAttachment calls visit, until it returns false, for the manifests that may hold documents about a platform. subject is the
+// platform or one of its indexes.
+func (r *rows) eachAttachment(repository string, platform, subject Digest, visit func(d Digest, place string) bool) {
+	more := true
+	for _, tag := range tagsOfSubject(subject) {
+		if strings.HasSuffix(tag, ".att") || strings.HasSuffix(tag, ".sbom") {
+			d := Digest(r.tag(repository, tag).GetDigest())
+			more = more && (d == "" || visit(d, "tag"))
+		}
+	}
+	prefix := inRepository(nil, rangeReferrer, repository, subject)
+	r.scan(prefix, nil, func(k, _ []byte) bool {
+		_, d := cutName(k[len(prefix):])
+		more = more && visit(Digest(d), "referrer")
+		return more
+	})
+	if subject == platform || !more {
 		return
 	}
 	// See https://github.com/moby/buildkit/blob/master/docs/attestations/attestation-storage.md.
-	for _, child := range s.v.annotatedManifest(subject).Manifests {
-		if d, err := ParseDigest(child.Digest); err == nil && child.Annotations["vnd.docker.reference.digest"] == s.image.Digest.String() {
-			s.searchManifest(d, "index")
+	for _, child := range r.annotatedManifest(subject).Manifests {
+		if d, err := ParseDigest(child.Digest); err == nil && child.Annotations["vnd.docker.reference.digest"] == platform.String() {
+			more = more && visit(d, "index")
 		}
 	}
 }
 
 // searchManifest adds the SBOMs among the layers of a manifest.
 func (s *sourceSearch) searchManifest(d Digest, place string) {
-	if d == "" || s.read > maxSourceManifests {
-		return
-	}
 	s.read++
 	row := s.v.manifest(s.image.Repository, d)
 	if row == nil {

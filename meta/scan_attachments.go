@@ -17,6 +17,8 @@ import (
 const (
 	// MaxStatements limits the vulnerabilities of one report that a repository's VEX statements apply to.
 	MaxStatements = 2000
+	// MaxDocuments limits the documents of one report to the bits of Finding.VexDocuments.
+	MaxDocuments = 32
 	// maxAttachmentBytes limits the encoded row.
 	maxAttachmentBytes = 3 << 19
 )
@@ -52,22 +54,6 @@ func WithStatement(a *metav1.AttachmentReport, f *metav1.Finding) *metav1.Findin
 		return a.GetStatements()[i]
 	}
 	return f
-}
-
-// suppressed reports whether a trusted VEX statement in the repository applies to a vulnerability.
-func (ev *evaluator) suppressed(platform Digest, scanner string, f *metav1.Finding) bool {
-	if ev.system.GetVersion() < version10 {
-		return false
-	}
-	key := string(platform) + scanner
-	if _, read := ev.statements[key]; !read {
-		if ev.statements == nil {
-			ev.statements = map[string]*metav1.AttachmentReport{}
-		}
-		ev.statements[key] = ev.attachments(ev.repository, platform, scanner)
-	}
-	applies := ev.newName == "" || ev.statements[key].GetTrusted() // see promoteAttachments
-	return applies && WithStatement(ev.statements[key], f).GetVexHonoured()
 }
 
 // ReportIn returns a scan report as one repository sees it: with that repository's documents, and without the
@@ -118,6 +104,9 @@ func (v *View) PlanAttachments(repository string, d Digest, scanner string, a *m
 	}
 	for _, f := range a.GetStatements() {
 		f.Title, f.Link = "", ""
+		if v.system.GetVersion() < version12 {
+			f.VexDocuments = 0
+		}
 	}
 	slices.SortFunc(a.GetStatements(), compareFindingNames)
 	if old := v.attachments(repository, d, scanner); proto.Equal(a, old) || (old == nil && len(a.GetDocuments()) == 0) {

@@ -26,6 +26,11 @@ type scanCheck struct {
 	truncated bool
 	// ending describes an end of support that is within the rule's grace period.
 	ending string
+	// unreadVEX is a platform with a VEX document that is not evaluated yet. mayLoseVEX is true if that may withdraw a statement.
+	unreadVEX  Digest
+	mayLoseVEX bool
+	// borrowsVEX is true if a statement was ignored because its document is not attached within the image.
+	borrowsVEX bool
 }
 
 // checkVulnerabilities evaluates a vulnerability policy. Reports count even if their scanner is unavailable now.
@@ -40,6 +45,11 @@ func (ev *evaluator) checkVulnerabilities(rule *metav1.Gate, d Digest) Ruling {
 	sc.awaitsScan = gaps.waiting != ""
 	sc.Unscanned = gaps.missing != "" || sc.awaitsScan
 	switch reason := sc.denial(); {
+	case sc.unreadVEX != "" && (len(sc.Findings) > 0 || sc.mayLoseVEX):
+		sc.Standing, sc.Why = Pending, "its new VEX document is not evaluated yet"
+		sc.wanted = []*metav1.Wanted{
+			{Examination: metav1.Examination_EXAMINATION_SCAN, Repository: cmp.Or(sc.from, sc.repository), Digest: sc.unreadVEX.Bytes()},
+		}
 	case reason != "":
 		sc.Standing, sc.Why = Unmet, reason
 	case gaps.missing != "" && sc.DenyUnscanned:
@@ -74,7 +84,7 @@ func (sc *scanCheck) checkReports() map[Digest][]scanResult {
 		}
 		for _, platform := range sc.tree(sc.image).leaves {
 			report := readReport(platform, s.GetName())
-			sc.checkReport(platform, report)
+			sc.checkReport(s, platform, report)
 			sc.truncated = sc.truncated || sc.mayOmit(report)
 			results[platform] = append(results[platform], sc.resultOf(s, platform, report))
 		}
@@ -100,6 +110,8 @@ func (sc *scanCheck) mayOmit(report *metav1.Report) bool {
 func (sc *scanCheck) denial() string {
 	all := sc.tree(sc.image).all
 	switch {
+	case len(sc.Findings) > 0 && sc.borrowsVEX:
+		return sc.formatFindings() + " (the VEX document of another index does not count: attach it to this image)"
 	case len(sc.Findings) > 0:
 		return sc.formatFindings()
 	case len(all) > maxPlatforms:
@@ -118,7 +130,7 @@ func (sc *scanCheck) denial() string {
 
 // checkReport collects the violations in one report. It reads only the classes of vulnerabilities that can violate the
 // rule.
-func (sc *scanCheck) checkReport(platform Digest, report *metav1.Report) {
+func (sc *scanCheck) checkReport(s *metav1.Scanner, platform Digest, report *metav1.Report) {
 	for _, c := range report.GetCounts() {
 		switch {
 		case c.GetSeverity() < sc.rule.GetSeverity(), sc.rule.GetIgnoreUnfixed() && !c.GetFixable(),
@@ -127,7 +139,7 @@ func (sc *scanCheck) checkReport(platform Digest, report *metav1.Report) {
 			sc.InGrace += int(c.GetCount())
 		default:
 			sc.scan(classKey(platform, report.GetScanner(), c.GetSeverity(), classOfCount(c)), nil, func(k, value []byte) bool {
-				if f := (&metav1.Finding{}); sc.decode(k, value, f) && !sc.suppressed(platform, report.GetScanner(), f) {
+				if f := (&metav1.Finding{}); sc.decode(k, value, f) && !sc.suppressed(s, platform, f) {
 					sc.count(platform, f)
 				}
 				sc.budget--

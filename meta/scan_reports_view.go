@@ -164,15 +164,16 @@ func cleanFindings(found []*metav1.Finding) []*metav1.Finding {
 	var all []*metav1.Finding
 	for _, f := range found {
 		all = append(all, &metav1.Finding{
-			Id:          cmp.Or(Line(f.GetId(), 128), "unnamed"),
-			Package:     Line(f.GetPackage(), maxName),
-			Version:     Line(f.GetVersion(), 128),
-			Fixed:       Line(f.GetFixed(), 128),
-			Severity:    normalizeSeverity(f.GetSeverity()),
-			Title:       Line(f.GetTitle(), 200),
-			Link:        Line(f.GetLink(), 300),
-			Vex:         Line(f.GetVex(), 200),
-			VexHonoured: f.GetVexHonoured(),
+			Id:           cmp.Or(Line(f.GetId(), 128), "unnamed"),
+			Package:      Line(f.GetPackage(), maxName),
+			Version:      Line(f.GetVersion(), 128),
+			Fixed:        Line(f.GetFixed(), 128),
+			Severity:     normalizeSeverity(f.GetSeverity()),
+			Title:        Line(f.GetTitle(), 200),
+			Link:         Line(f.GetLink(), 300),
+			Vex:          Line(f.GetVex(), 200),
+			VexHonoured:  f.GetVexHonoured(),
+			VexDocuments: f.GetVexDocuments(),
 		})
 	}
 	slices.SortStableFunc(all, func(a, b *metav1.Finding) int { return bytes.Compare(findingKey("", "", a), findingKey("", "", b)) })

@@ -96,3 +96,9 @@ func (v *View) Excludes(patterns []string, repository string, d Digest) bool {
 	isSelected := func(tag string) bool { return !policy.MatchesTag(patterns, tag) }
 	return !slices.ContainsFunc(tags, isSelected) && (len(tags) > 0 || found > maxWalk || v.err != nil)
 }
+
+// TagsEver returns the current and former tags of a manifest, its indexes and its subjects. A long list is incomplete.
+func (v *View) TagsEver(repository string, d Digest) ([]string, error) {
+	tags, _, _ := v.Access().Guard(v.rules.For(policy.Identity{}, nil), repository).imageTags(d, true, maxWalk)
+	return tags, v.err
+}

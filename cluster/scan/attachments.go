@@ -1,6 +1,7 @@
 package scan
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -96,12 +97,12 @@ func (p *pipeline) evaluate(
 	var found []document
 	err := p.view(ctx, func(v *meta.View) (err error) {
 		found, err = p.documents(v, repositories, item.digest)
-		return err
+		return cmp.Or(err, p.setNames(v, found))
 	})
 	if err != nil {
 		return nil, err
 	}
-	byID, latest := map[string][]*metav1.Finding{}, map[*metav1.Finding]statement{}
+	byID := map[string][]*metav1.Finding{}
 	for _, f := range findings {
 		id := strings.ToUpper(f.GetId())
 		byID[id] = append(byID[id], f)
@@ -112,7 +113,7 @@ func (p *pipeline) evaluate(
 			continue
 		}
 		p.vexIndex.add(meta.Digest(d.GetManifest()), item)
-		readErr := p.apply(ctx, item, d, byID, latest)
+		readErr := p.apply(ctx, item, d, byID)
 		if ctx.Err() != nil {
 			return nil, context.Cause(ctx)
 		}
@@ -127,20 +128,39 @@ func (p *pipeline) evaluate(
 		}
 	}
 	out := &metav1.AttachmentReport{Documents: rowsOf(found), Trusted: policy.Covers(p.HonourVEX, item.repository)}
-	for f, s := range latest {
-		if s.suppression() != "" {
-			f = proto.CloneOf(f)
-			f.Vex, f.VexHonoured = s.suppression()+s.from.remark, s.from.trusted
-			out.Statements = append(out.Statements, f)
+	for _, f := range findings {
+		if annotated := annotate(f, found, out.GetDocuments()); annotated != nil {
+			out.Statements = append(out.Statements, annotated)
 		}
 	}
 	return out, nil
 }
 
-// apply reads one VEX document and adds its statements to latest. The error says why some or all of them are ignored.
-func (p *pipeline) apply(
-	ctx context.Context, item workItem, d *document, byID map[string][]*metav1.Finding, latest map[*metav1.Finding]statement,
-) error {
+// annotate returns a copy of a vulnerability with its suppression, or nil if all statements that suppress it are withdrawn.
+func annotate(f *metav1.Finding, found []document, rows []*metav1.Document) (out *metav1.Finding) {
+	var all []statement
+	for _, d := range found {
+		if s, ok := d.latest[f]; ok {
+			all = append(all, s)
+		}
+	}
+	for _, s := range all {
+		if s.suppression() == "" || slices.ContainsFunc(all, func(other statement) bool { return other.withdraws(s) }) {
+			continue
+		}
+		if out == nil || (s.from.trusted && !out.GetVexHonoured()) {
+			out = proto.CloneOf(f)
+			out.Vex, out.VexHonoured = s.suppression()+s.from.remark, s.from.trusted
+		}
+		if s.from.trusted {
+			out.VexDocuments |= 1 << slices.IndexFunc(rows, func(row *metav1.Document) bool { return proto.Equal(row, s.from.Document) })
+		}
+	}
+	return out
+}
+
+// apply reads one VEX document and matches its statements. The error says why some or all of them are ignored.
+func (p *pipeline) apply(ctx context.Context, item workItem, d *document, byID map[string][]*metav1.Finding) error {
 	switch {
 	case d.listErr != nil:
 		return d.listErr
@@ -161,7 +181,8 @@ func (p *pipeline) apply(
 	if !policy.Covers(p.HonourVEX, d.repository) && d.GetPlace() != "referrer" && !parsed.hasAnySubject(d.subjects) {
 		d.distrust("it was written for another image")
 	}
-	return errors.Join(d.mergeStatements(parsed.statements, byID, latest), parsed.validate())
+	d.revision = parsed.revision
+	return errors.Join(d.matchStatements(parsed.statements, byID), parsed.validate())
 }
 
 // reevaluate evaluates the current documents against the vulnerabilities of the last scan.

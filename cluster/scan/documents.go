@@ -1,9 +1,13 @@
 package scan
 
 import (
+	"bytes"
 	"cmp"
+	"compress/flate"
+	"encoding/json"
 	"fmt"
 	"math"
+	"path"
 	"slices"
 
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
@@ -30,8 +34,17 @@ type document struct {
 	*metav1.Document
 	layer      ocispec.Descriptor
 	repository string
-	// subjects holds the platform manifest and the indexes that list it.
+	// subjects holds the platform manifest and the indexes that list it. The document is attached to subject.
 	subjects []meta.Digest
+	subject  meta.Digest
+	// copied is false if a client pushed it to the repository. sources are the repositories that it was promoted out of.
+	copied  bool
+	sources []string
+	// names are those by which its statements can refer to the image.
+	names map[imageName]bool
+	// revision and latest are set when the document is read.
+	revision revision
+	latest   map[*metav1.Finding]statement
 	// pushed is the log index at which its manifest was pushed, and position its order in the search.
 	pushed   uint64
 	position int
@@ -40,6 +53,32 @@ type document struct {
 	remark  string
 	// listErr is set on a placeholder for attachments that could not be listed.
 	listErr error
+}
+
+// imageName is the last part of a repository's name, with a tag that may be empty.
+type imageName struct{ name, tag string }
+
+// setNames gives the VEX documents the names of the image in their repositories and sources. If any document is trusted, only trusted
+// repositories count, because a pusher could otherwise give the image the name of another product.
+func (c *Config) setNames(v *meta.View, found []document) error {
+	names := map[imageName]bool{}
+	for i, d := range found {
+		found[i].names = names
+		for _, repository := range append([]string{d.repository}, d.sources...) {
+			isTrusted := d.trusted && policy.Covers(c.HonourVEX, repository)
+			if !isVEX(d.Document) || (found[0].trusted && !isTrusted) { // trusted documents sort first
+				continue
+			}
+			tags, err := v.TagsEver(repository, d.subject)
+			if err != nil {
+				return err
+			}
+			for _, tag := range append(tags, "") {
+				names[imageName{path.Base(repository), tag}] = true
+			}
+		}
+	}
+	return nil
 }
 
 // distrust prevents a document's statements from taking effect.
@@ -57,14 +96,14 @@ func (c *Config) evaluateTrust(d *document, copied *metav1.ManifestCopy) {
 	if layers := copied.GetLayers(); copied == nil || (len(layers) > 0 && !slices.ContainsFunc(layers, d.isLayer)) {
 		return
 	}
-	path := copied.GetPromotedFrom()
-	if len(path) == 0 {
-		path = []string{d.repository}
+	d.copied, d.sources = true, copied.GetPromotedFrom()
+	if len(d.sources) == 0 {
+		d.sources = []string{d.repository}
 	}
 	switch {
-	case copied.GetExternal() && !policy.Covers(c.HonourCopiedVEX, path[0]):
+	case copied.GetExternal() && !policy.Covers(c.HonourCopiedVEX, d.sources[0]):
 		d.distrust("a mirror, an import or a proxy copied it")
-	case copied.GetIncomplete() || slices.ContainsFunc(path, func(repository string) bool { return !trusted(repository) }):
+	case copied.GetIncomplete() || slices.ContainsFunc(d.sources, func(repository string) bool { return !trusted(repository) }):
 		d.distrust("it was promoted from a repository outside scan.trustvex")
 	default:
 		d.trusted = true
@@ -143,6 +182,7 @@ func (s *search) searchPlatform(platform meta.Digest) error {
 	}
 	s.template.subjects = append([]meta.Digest{platform}, slices.DeleteFunc(indexes, func(d meta.Digest) bool { return d == platform })...)
 	for _, subject := range s.template.subjects {
+		s.template.subject = subject
 		attached, err := s.v.Attached(s.template.repository, subject, maxSearched)
 		for _, d := range attached {
 			err = cmp.Or(err, s.searchManifest(d, ""))
@@ -208,6 +248,9 @@ func (s *search) searchManifest(d meta.Digest, place string) error {
 		}
 		doc.Place, doc.Manifest, doc.pushed, doc.position = place, d.Bytes(), row.GetPushed().GetIndex(), len(s.found)
 		s.evaluateTrust(&doc, meta.CopyOf(row))
+		if place == "referrer" && isVEX(doc.Document) && doc.trusted && s.isDeletedUpstream(d) {
+			doc.distrust("the upstream no longer lists it")
+		}
 		if !slices.ContainsFunc(s.found, func(other document) bool {
 			return other.layer.Digest == layer.Digest && meta.Digest(other.GetManifest()) == d
 		}) {
@@ -215,6 +258,14 @@ func (s *search) searchManifest(d meta.Digest, place string) error {
 		}
 	}
 	return err
+}
+
+// isDeletedUpstream reports whether a pull-through cache has recorded a list of the subject's referrers that lacks a manifest.
+func (s *search) isDeletedUpstream(d meta.Digest) bool {
+	row, _ := s.v.Proxies().Listing(s.template.repository, s.template.subject) // a storage error is not lost: the view keeps it
+	var referrers []ocispec.Descriptor
+	isKnown := len(row.GetList()) > 0 && json.NewDecoder(flate.NewReader(bytes.NewReader(row.GetList()))).Decode(&referrers) == nil
+	return isKnown && !slices.ContainsFunc(referrers, func(r ocispec.Descriptor) bool { return r.Digest.String() == d.String() })
 }
 
 func (s *search) isSignature(d meta.Digest) bool {

@@ -2,11 +2,13 @@ package scan
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/binary"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 	"unicode/utf16"
@@ -19,6 +21,14 @@ type vexDocument struct {
 	statements []statement
 	// subjects are the digests that the surrounding in-toto statement names.
 	subjects []string
+	revision revision
+}
+
+// revision orders the statements that have the same time.
+type revision struct {
+	updated time.Time
+	id      string
+	version int
 }
 
 // envelope has the fields of an OpenVEX document and of everything that may wrap it.
@@ -27,6 +37,9 @@ type envelope struct {
 	Payload                 []byte
 	Subject                 []struct{ Digest map[string]string }
 	Timestamp               timestamp
+	LastUpdated             timestamp `json:"last_updated"`
+	ID                      any       `json:"@id"`
+	Version                 any       // a string before 0.2.0
 	Statements              checkedList[statement]
 }
 
@@ -52,10 +65,10 @@ func parseVEX(body []byte) (doc vexDocument, err error) {
 			return doc, errors.New(`it has no "statements"`)
 		default:
 			for i, s := range v.Statements {
-				if s.Timestamp.IsZero() {
-					v.Statements[i].Timestamp = v.Timestamp
-				}
+				v.Statements[i].Timestamp = cmp.Or(s.LastUpdated, s.Timestamp, v.Timestamp)
 			}
+			version, _ := strconv.Atoi(fmt.Sprint(v.Version)) // 0 if it is missing
+			doc.revision = revision{cmp.Or(v.LastUpdated, v.Timestamp).Time, fmt.Sprint(v.ID), version}
 			doc.statements = v.Statements
 			return doc, nil
 		}

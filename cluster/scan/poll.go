@@ -96,7 +96,8 @@ func (t *term) queueEvents(v *meta.View) (more bool, err error) {
 func (t *term) queueEvent(v *meta.View, e *metav1.Event) error {
 	var image meta.Digest
 	switch e.GetAction() {
-	case metav1.Action_ACTION_RENAME_REPOSITORY: // other scanners may apply, and queued scans have the old name
+	case metav1.Action_ACTION_RENAME_REPOSITORY, // other scanners may apply, and queued scans have the old name
+		metav1.Action_ACTION_RESTORE_REPOSITORY: // its images were hidden when their events were written
 		for _, p := range t.pipelines {
 			pace.Signal(p.sweepNow)
 		}

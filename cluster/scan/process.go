@@ -31,7 +31,7 @@ const (
 	// uploads them later.
 	layerWait = time.Hour
 	// maxProduct limits the scanner's product name in bytes, and maxDocuments the documents of a report.
-	maxProduct, maxDocuments = 100, 32
+	maxProduct, maxDocuments = 100, meta.MaxDocuments
 )
 
 // dueAt returns when an image with the report r, which may be nil, must be scanned again, given the scanner's current

@@ -217,7 +217,7 @@ func TestStatementAppliesOnlyToItsProducts(t *testing.T) {
 		if len(all) != 1 {
 			t.Fatalf("%s: %v", products, all)
 		}
-		if all[0].from = (&document{subjects: []meta.Digest{image}}); all[0].appliesTo(f) != want {
+		if all[0].from = (&document{subjects: []meta.Digest{image}, names: map[imageName]bool{{name: "app"}: true}}); all[0].appliesTo(f) != want {
 			t.Errorf("%s: want %t", products, want)
 		}
 	}
@@ -266,12 +266,12 @@ func TestImagesWithExternalLayerURLsAreNotScanned(t *testing.T) {
 func TestTooExpensiveVEXDocumentIsIgnored(t *testing.T) {
 	all := statementsIn([]byte(`{"statements": [{"vulnerability": "CVE-1", "products": [` + strings.Repeat(`"other",`, 1000) + `"pkg:oci/app"]}]}`))
 	for findings, want := range map[int]int{10: 10, 1000: 0} {
-		byID, latest := map[string][]*metav1.Finding{}, map[*metav1.Finding]statement{}
+		byID, d := map[string][]*metav1.Finding{}, &document{names: map[imageName]bool{{name: "app"}: true}}
 		for range findings {
 			byID["CVE-1"] = append(byID["CVE-1"], newFinding("CVE-1", "drip", "1.0", "", "High", ""))
 		}
-		if err := (&document{}).mergeStatements(all, byID, latest); len(latest) != want || (err == nil) != (want > 0) {
-			t.Errorf("it is about %d of %d findings, want %d", len(latest), findings, want)
+		if err := d.matchStatements(all, byID); len(d.latest) != want || (err == nil) != (want > 0) {
+			t.Errorf("it is about %d of %d findings, want %d", len(d.latest), findings, want)
 		}
 	}
 }

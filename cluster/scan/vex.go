@@ -1,6 +1,7 @@
 package scan
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/json"
@@ -8,6 +9,7 @@ import (
 	"fmt"
 	"io"
 	"net/url"
+	"path"
 	"slices"
 	"strings"
 	"sync"
@@ -25,10 +27,10 @@ const (
 	digestCost = 128
 )
 
-// mergeStatements records in latest the statement that applies to each vulnerability. Trusted statements take precedence,
-// and then the newest. An image's pusher controls both its vulnerabilities and its statements, so the cost of matching
-// them is checked first.
-func (d *document) mergeStatements(all []statement, byID map[string][]*metav1.Finding, latest map[*metav1.Finding]statement) error {
+// matchStatements records the document's latest statement about each vulnerability. An image's pusher controls both its
+// vulnerabilities and its statements, so the cost of matching them is checked first.
+func (d *document) matchStatements(all []statement, byID map[string][]*metav1.Finding) error {
+	d.latest = map[*metav1.Finding]statement{}
 	var cost int64
 	for _, s := range all {
 		each := int64(digestCost + matchCost(s.Products, len(d.subjects)) + matchCost(s.Subcomponents, len(d.subjects)))
@@ -43,28 +45,36 @@ func (d *document) mergeStatements(all []statement, byID map[string][]*metav1.Fi
 		s.from = d
 		for _, id := range s.Vulnerability {
 			for _, f := range byID[strings.ToUpper(id)] {
-				if last, ok := latest[f]; s.appliesTo(f) && (!ok || s.overrides(last)) {
-					latest[f] = statement{Status: s.Status, Justification: s.Justification, Timestamp: s.Timestamp, from: d}
+				if s.appliesTo(f) && !s.Timestamp.Before(d.latest[f].Timestamp.Time) {
+					d.latest[f] = statement{Status: s.Status, Justification: s.Justification, Timestamp: s.Timestamp, from: d}
 				}
 			}
 		}
 	}
-	if len(latest) > meta.MaxStatements {
+	if len(d.latest) > meta.MaxStatements {
 		return fmt.Errorf("the statements apply to more than %d vulnerabilities", meta.MaxStatements)
 	}
 	return nil
 }
 
-func (s statement) overrides(other statement) bool {
-	if s.from.trusted != other.from.trusted {
-		return s.from.trusted
+// takesEffect reports whether a statement is trusted, or is a withdrawal that a client pushed to the repository.
+func (s statement) takesEffect() bool {
+	return s.from.trusted || (!s.from.copied && s.suppression() == "")
+}
+
+// withdraws reports whether a statement ends the suppression by another. It wins a tie, because copies lose the order of pushes.
+func (s statement) withdraws(other statement) bool {
+	a, b := s.from.revision, other.from.revision
+	order := cmp.Or(s.Timestamp.Compare(other.Timestamp.Time), a.updated.Compare(b.updated))
+	if order == 0 && a.id == b.id {
+		order = cmp.Compare(a.version, b.version)
 	}
-	return !s.Timestamp.Before(other.Timestamp.Time)
+	return s.suppression() == "" && order >= 0 && (s.takesEffect() || !other.takesEffect())
 }
 
 func matchCost(all []component, subjects int) (cost int) {
 	for _, c := range all {
-		cost += (len(c.id)+digestCost)*max(subjects, 1) + matchCost(c.parts, 1)
+		cost += (len(c.id)+len(c.sha256)+digestCost)*max(subjects, 1) + matchCost(c.parts, 1)
 	}
 	return cost
 }
@@ -132,6 +142,7 @@ type statement struct {
 	Subcomponents         []component // before 0.2.0
 	Status, Justification string
 	Timestamp             timestamp
+	LastUpdated           timestamp `json:"last_updated"`
 	from                  *document
 }
 
@@ -158,8 +169,8 @@ func (n *vulnerabilityNames) UnmarshalJSON(raw []byte) error {
 
 // component is an OpenVEX product or subcomponent.
 type component struct {
-	id    string
-	parts []component
+	id, sha256 string
+	parts      []component
 }
 
 func (c *component) UnmarshalJSON(raw []byte) error {
@@ -179,9 +190,10 @@ func (c *component) UnmarshalJSON(raw []byte) error {
 	var v struct {
 		identified
 		Subcomponents []identified
+		Hashes        map[string]string
 	}
 	err := json.Unmarshal(raw, &v)
-	c.id = id(v.identified)
+	c.id, c.sha256 = id(v.identified), v.Hashes["sha-256"]
 	for _, part := range v.Subcomponents {
 		c.parts = append(c.parts, component{id: id(part)})
 	}
@@ -211,37 +223,55 @@ func (s statement) appliesTo(f *metav1.Finding) bool {
 		return len(parts) == 0 || slices.ContainsFunc(parts, func(c component) bool { return c.isPackage(f) })
 	}
 	return among(s.Subcomponents) && (len(s.Products) == 0 || slices.ContainsFunc(s.Products, func(p component) bool {
-		return (p.isImage(s.from.subjects) || p.isPackage(f)) && among(p.parts)
+		return (p.isImage(s.from) || p.isPackage(f)) && among(p.parts)
 	}))
 }
 
-// isImage reports whether the component is an image name without a digest, or any name that contains one of the subjects.
-func (c component) isImage(subjects []meta.Digest) bool {
+// isImage reports whether the component has the digest of a subject or, without a digest, the image's name and tag. Only the last part
+// of the name counts, because replication and caches change the others.
+func (c component) isImage(d *document) bool {
 	id, _ := url.PathUnescape(c.id) // a malformed name matches nothing
-	if strings.Contains(id, "sha256:") || strings.Contains(id, "sha512:") {
-		return slices.ContainsFunc(subjects, func(d meta.Digest) bool { return strings.Contains(id, d.String()) })
+	if c.sha256 != "" {
+		id += " sha256:" + c.sha256
 	}
-	return strings.HasPrefix(id, "pkg:oci/") || strings.HasPrefix(id, "pkg:docker/")
+	if strings.Contains(id, "sha256:") || strings.Contains(id, "sha512:") {
+		return slices.ContainsFunc(d.subjects, func(subject meta.Digest) bool { return strings.Contains(id, subject.String()) })
+	}
+	p := parsePackageURL(c.id)
+	return (p.kind == "oci" || p.kind == "docker") && d.names[imageName{path.Base(p.name), cmp.Or(p.version, p.qualifiers.Get("tag"))}]
 }
 
-// isPackage reports whether the component is the vulnerable package. It parses a package URL:
-// pkg:TYPE/NAMESPACE/NAME@VERSION?QUALIFIERS#PATH. Scanners omit the namespace of operating system packages, and join a
-// Maven namespace with a colon.
+// isPackage reports whether the component is the vulnerable package. Scanners omit the namespace of operating system packages, join a
+// Maven namespace with a colon, and may put the epoch before the version.
 func (c component) isPackage(f *metav1.Finding) bool {
-	rest, ok := strings.CutPrefix(c.id, "pkg:")
-	rest, _, _ = strings.Cut(strings.ReplaceAll(rest, "#", "?"), "?")
-	kind, path, _ := strings.Cut(rest, "/")
-	version := ""
-	if at := strings.LastIndexByte(path, '@'); at > 0 {
-		path, version = path[:at], path[at+1:]
+	p := parsePackageURL(c.id)
+	if slices.Contains([]string{"deb", "rpm", "apk", "alpm"}, p.kind) {
+		p.name = path.Base(p.name)
 	}
-	if slices.Contains([]string{"deb", "rpm", "apk", "alpm"}, kind) {
-		path = path[strings.LastIndexByte(path, '/')+1:]
+	installed := strings.TrimPrefix(f.GetVersion(), cmp.Or(p.qualifiers.Get("epoch"), "0")+":")
+	sameVersion := p.version == f.GetVersion() || strings.TrimPrefix(p.version, "v") == strings.TrimPrefix(installed, "v")
+	return p.name != "" && strings.EqualFold(p.name, strings.ReplaceAll(f.GetPackage(), ":", "/")) && (p.version == "" || sameVersion)
+}
+
+// packageURL is pkg:KIND/NAME@VERSION?QUALIFIERS#PATH. The name includes the namespace.
+type packageURL struct {
+	kind, name, version string
+	qualifiers          url.Values
+}
+
+// parsePackageURL returns the zero value, which matches nothing, for a malformed URL.
+func parsePackageURL(id string) packageURL {
+	u, err := url.Parse(id)
+	if err != nil || u.Scheme != "pkg" {
+		return packageURL{}
 	}
-	path, _ = url.PathUnescape(path) // a malformed name matches nothing
-	installed, versionErr := url.PathUnescape(version)
-	return ok && versionErr == nil && path != "" && strings.EqualFold(path, strings.ReplaceAll(f.GetPackage(), ":", "/")) &&
-		(version == "" || strings.TrimPrefix(installed, "v") == strings.TrimPrefix(f.GetVersion(), "v"))
+	rest, _ := url.PathUnescape(u.Opaque) // empty if it is malformed
+	p := packageURL{qualifiers: u.Query()}
+	p.kind, p.name, _ = strings.Cut(rest, "/")
+	if at := strings.LastIndexByte(p.name, '@'); at > 0 {
+		p.name, p.version = p.name[:at], p.name[at+1:]
+	}
+	return p
 }
 
 // vexIndex maps the manifest of a VEX document to the items that it applies to. If the index is full, the next sweep

@@ -1337,7 +1337,9 @@ type Finding struct {
 	Vex         string `protobuf:"bytes,8,opt,name=vex,proto3" json:"vex,omitempty"`
 	VexHonoured bool   `protobuf:"varint,9,opt,name=vex_honoured,json=vexHonoured,proto3" json:"vex_honoured,omitempty"`
 	// Set by Apply: when this ID was first found in any image of this registry.
-	FirstSeen     int64 `protobuf:"varint,10,opt,name=first_seen,json=firstSeen,proto3" json:"first_seen,omitempty"`
+	FirstSeen int64 `protobuf:"varint,10,opt,name=first_seen,json=firstSeen,proto3" json:"first_seen,omitempty"`
+	// In an AttachmentReport: bit N is set if its document N suppresses the vulnerability. 0 if that is unknown. Since version 12.
+	VexDocuments  uint32 `protobuf:"varint,11,opt,name=vex_documents,json=vexDocuments,proto3" json:"vex_documents,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1438,6 +1440,13 @@ func (x *Finding) GetVexHonoured() bool {
 func (x *Finding) GetFirstSeen() int64 {
 	if x != nil {
 		return x.FirstSeen
+	}
+	return 0
+}
+
+func (x *Finding) GetVexDocuments() uint32 {
+	if x != nil {
+		return x.VexDocuments
 	}
 	return 0
 }
@@ -2495,7 +2504,7 @@ const file_pontoon_meta_v1_verdict_proto_rawDesc = "" +
 	"\n" +
 	"revocation\x18\x01 \x01(\v2\x1b.pontoon.meta.v1.RevocationR\n" +
 	"revocation\x12\x12\n" +
-	"\x04lift\x18\x02 \x01(\bR\x04lift\"\x98\x02\n" +
+	"\x04lift\x18\x02 \x01(\bR\x04lift\"\xbd\x02\n" +
 	"\aFinding\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
 	"\apackage\x18\x02 \x01(\tR\apackage\x12\x18\n" +
@@ -2508,7 +2517,8 @@ const file_pontoon_meta_v1_verdict_proto_rawDesc = "" +
 	"\fvex_honoured\x18\t \x01(\bR\vvexHonoured\x12\x1d\n" +
 	"\n" +
 	"first_seen\x18\n" +
-	" \x01(\x03R\tfirstSeen\")\n" +
+	" \x01(\x03R\tfirstSeen\x12#\n" +
+	"\rvex_documents\x18\v \x01(\rR\fvexDocuments\")\n" +
 	"\bSighting\x12\x1d\n" +
 	"\n" +
 	"first_seen\x18\x01 \x01(\x03R\tfirstSeen\"\xac\x04\n" +

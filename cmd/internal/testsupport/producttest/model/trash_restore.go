@@ -129,7 +129,7 @@ func (s *Site) restoreValues(p *Prediction, op Op, from *Repo, values []Former) 
 	}
 	p.Attempt = func() {
 		s.leftovers[op.Repo] = verified
-		if from != s.Repos[op.Repo] {
+		if from != nil && from != s.Repos[op.Repo] {
 			s.mergedTags = append(s.mergedTags, from.History...)
 		}
 	}

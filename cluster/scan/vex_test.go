@@ -1,0 +1,177 @@
+package scan
+
+import (
+	"bytes"
+	"compress/flate"
+	"encoding/json"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/pontoon-registry/pontoon/meta"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+// wantMove checks the result of setting the tag prod, without waiting for the scanner.
+func (w *harness) wantMove(repository string, d meta.Digest, want metav1.Kind) {
+	w.t.Helper()
+	w.view(func(v *meta.View) error {
+		if err := v.MayMove(repository, "prod", d, time.Now().UnixNano()); meta.KindOf(err) != want {
+			w.t.Errorf("%s: got %v, want %v", repository, err, want)
+		}
+		return nil
+	})
+}
+
+const moveAllowed, movePending, moveDenied = metav1.Kind_KIND_UNSPECIFIED, metav1.Kind_KIND_PENDING, metav1.Kind_KIND_DENIED
+
+func TestVEXMustNameTheImage(t *testing.T) {
+	for product, want := range map[string]metav1.Kind{
+		`"pkg:oci/web"`:             moveAllowed,
+		`"pkg:docker/team/web@1.0"`: moveAllowed,
+		`"pkg:oci/batch"`:           moveDenied,
+		`"pkg:docker/team/web@2.0"`: moveDenied,
+		`"pkg:oci/web?tag=2.0"`:     moveDenied,
+
+		`{"@id": "pkg:oci/web", "hashes": {"sha-256": "aa"}}`: moveDenied,
+		`{"@id": "urn:web", "hashes": {"sha-256": "HEX"}}`:    moveAllowed,
+	} {
+		t.Run(product, func(t *testing.T) {
+			withHarness(t, func(w *harness) {
+				w.trustVEX("team/**")
+				d := w.image("team/web", "1.0")
+				product := strings.Replace(product, "HEX", strings.TrimPrefix(d.String(), "sha256:"), 1)
+				w.attach("team/web", d, typeVEX, `{"statements": [{"vulnerability": "CVE-1", "status": "fixed", "products": [`+product+`]}]}`)
+				w.do(`delete_tag {repository: "team/web" tag: "1.0"}`)
+				w.must(w.promote("team/web", d, "other/batch", "2.0"))
+				w.wait(soon)
+				w.wantMove("team/web", d, want)
+				w.wantMove("other/batch", d, want)
+			})
+		})
+	}
+}
+
+func TestVEXMatchesTheEpochOfAnRPM(t *testing.T) {
+	for version, want := range map[string]bool{"1:3.0-24": true, "3.0-24": true, "2:3.0-24": false} {
+		c := component{id: "pkg:rpm/redhat/openssl@3.0-24?arch=x86_64&epoch=1"}
+		if c.isPackage(newFinding("CVE-1", "openssl", version, "", "High", "")) != want {
+			t.Errorf("%s: want %t", version, want)
+		}
+	}
+}
+
+func TestVEXOrderDoesNotDependOnThePushes(t *testing.T) {
+	affected, fixed := vexOf("affected", "2020"), vexOf("fixed", "2020")
+	with := func(field, before string) string { return strings.Replace(fixed, before, field+", "+before, 1) }
+	for document, want := range map[string]metav1.Kind{
+		fixed:                               moveDenied,
+		with(`"version": 2`, `"timestamp"`): moveAllowed,
+
+		with(`"@id": "other", "version": 2`, `"timestamp"`): moveDenied,
+		with(`"last_updated": "2021-01-01"`, `"timestamp"`): moveAllowed,
+		with(`"last_updated": "2021-01-01"`, `"status"`):    moveAllowed,
+	} {
+		withHarness(t, func(w *harness) {
+			w.trustVEX("**")
+			for repository, order := range map[string][]string{"a/x": {affected, document}, "a/y": {document, affected}} {
+				d := w.image(repository, "v")
+				w.attach(repository, d, typeVEX, order[0])
+				w.attach(repository, d, typeVEX, order[1])
+				w.wait(soon)
+				w.wantMove(repository, d, want)
+			}
+		})
+	}
+}
+
+func TestPromotedVEXCanBeWithdrawnInTheTarget(t *testing.T) {
+	withHarness(t, func(w *harness) {
+		w.trustVEX("a/x")
+		d := w.image("a/x", "v")
+		w.attach("a/x", d, typeVEX, vexOf("not_affected", "2020"))
+		w.must(w.promote("a/x", d, "b/x", "rc"))
+		for _, status := range [][2]string{{"affected", "2021"}, {"not_affected", "2022"}} {
+			w.attach("b/x", d, typeVEX, vexOf(status[0], status[1]))
+			w.wait(soon)
+			w.wantMove("b/x", d, moveDenied)
+		}
+	})
+}
+
+func TestCachedVEXEndsWhenTheUpstreamDeletesIt(t *testing.T) {
+	withHarness(t, func(w *harness) {
+		w.cfg.HonourCopiedVEX = []string{"hub/**"}
+		w.trustVEX("hub/**")
+		_, d := w.cache("v")
+		w.wait(soon)
+		var vex meta.Digest
+		w.as(&metav1.Envelope{Actor: meta.Fetcher()}, func() { vex = w.attach("hub/app", d, typeVEX, vexOf("fixed", "2020")) })
+		for want, referrers := range map[metav1.Kind][]object{moveAllowed: {describe(meta.MediaTypeImage, vex)}, moveDenied: {}} {
+			var list bytes.Buffer
+			out, _ := flate.NewWriter(&list, flate.DefaultCompression)
+			w.must(json.NewEncoder(out).Encode(referrers))
+			w.must(out.Close())
+			w.do(`record_upstream {repository: "hub/app" subject: %s list: %s}`, digestText(d), digestText(meta.Digest(list.String())))
+			w.start()
+			w.wait(soon)
+			w.wantMove("hub/app", d, want)
+		}
+	})
+}
+
+func TestATagMoveNeedsTheVEXOfItsOwnImage(t *testing.T) {
+	withHarness(t, func(w *harness) {
+		w.trustVEX("a/x")
+		platform := w.image("a/x", "v")
+		var builds []meta.Digest
+		for i, document := range []string{vexOf("fixed", "2020"), vexOf("fixed", "2021"), `{"statements": []}`} {
+			builds = append(builds, w.put("a/x", "", object{
+				"manifests": []object{describe(meta.MediaTypeImage, platform)}, "annotations": object{"build": fmt.Sprint(i)},
+			}))
+			w.attest("a/x", builds[i], document)
+		}
+		w.wait(soon)
+		for i, want := range []metav1.Kind{moveAllowed, moveAllowed, moveDenied} {
+			w.wantMove("a/x", builds[i], want)
+			if err := w.promote("a/x", builds[i], fmt.Sprint("b/", i), "prod"); meta.KindOf(err) != want {
+				t.Errorf("the promotion of build %d returns %v", i, err)
+			}
+		}
+	})
+}
+
+func TestAPolicyWaitsForNewVEX(t *testing.T) {
+	withHarness(t, func(w *harness) {
+		w.do(`set_verdict_policy {policy {gates {name: "g" repositories: "**" severity: SEVERITY_HIGH refuse_pulls: true}}}`)
+		w.cfg.HonourVEX = []string{"a/x"}
+		w.start()
+		d := w.put("a/x", "", object{"layers": []object{w.layer("a/x", typeLayer, "v")}})
+		w.wait(soon)
+		attach := func(document string, wantPull metav1.Kind) {
+			w.stop()
+			w.attach("a/x", d, typeVEX, document)
+			w.wantMove("a/x", d, movePending)
+			if err := w.promote("a/x", d, "b/x", "prod"); meta.KindOf(err) != movePending {
+				t.Errorf("the promotion returns %v", err)
+			}
+			w.view(func(v *meta.View) error {
+				pull, err := v.JudgePull("a/x", "", d, time.Now().UnixNano())
+				if meta.KindOf(pull.Refusal) != wantPull {
+					t.Errorf("the pull returns %v, want %v", pull.Refusal, wantPull)
+				}
+				return err
+			})
+		}
+		attach(vexOf("fixed", "2020"), movePending)
+		w.wait(time.Hour)
+		w.wantMove("a/x", d, moveDenied)
+		w.attach("a/x", d, typeVEX, vexOf("fixed", "2021"))
+		w.cfg.InUse = day
+		w.start()
+		w.wait(soon)
+		w.wantMove("a/x", d, moveAllowed)
+		attach(vexOf("affected", "2022"), moveAllowed)
+	})
+}
