@@ -99,6 +99,7 @@ func (r *rows) registryPolicyOf(p *metav1.VerdictPolicy, system *metav1.System, 
 }
 
 // earlierProjectProxies returns the proxies from before version 12 that use a project's remote, or that a project admin saved last.
+// An account that is no admin any more may have been one. The actor of the admin socket has no kind.
 func earlierProjectProxies(a Access) []*metav1.Proxy {
 	return slices.DeleteFunc(a.r.proxiesUnder(""), func(p *metav1.Proxy) bool {
 		subject := p.GetSet().GetActor()
@@ -107,7 +108,10 @@ func earlierProjectProxies(a Access) []*metav1.Proxy {
 		}
 		account := a.Account(subject)
 		rights := a.rules.For(policy.Identity{Subject: subject, Source: account.GetSource(), Groups: account.GetGroups()}, nil)
-		byProject := rights.Allows(policy.Administer, p.GetRepositories()) && !rights.Allows(policy.Administer, policy.Everything)
+		isAccount := strings.HasPrefix(p.GetSet().GetActor(), policy.KindUser) || strings.HasPrefix(subject, policy.KindRobot)
+		mayHaveLeft := isAccount && haveProjectAdmins(a.rules, []string{p.GetRepositories()})
+		wasAdmin := mayHaveLeft || rights.Allows(policy.Administer, p.GetRepositories())
+		byProject := wasAdmin && !rights.Allows(policy.Administer, policy.Everything)
 		return !byProject && !usesProjectRemote(p)
 	})
 }

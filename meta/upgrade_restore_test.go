@@ -43,6 +43,12 @@ func TestARestoreToBeforeTheUpgradeKeepsTheControlOfACache(t *testing.T) {
 	}
 }
 
+func TestTheUpgradeCountsTheCacheOfAFormerProjectAdmin(t *testing.T) {
+	l := newCacheTimeline(t)
+	l.do(`set_project_member {project: "a" subject: "user:ann" role: "viewer"}`, raiseTo12)
+	l.expectProjectCache(true)
+}
+
 func TestARestoreKeepsARuleStoppedThatWasDeletedBeforeTheUpgrade(t *testing.T) {
 	const stop = `hand_over {automations {kind: OBJECT_KIND_MIRROR name: "a/m" creator: "user:ann"}}`
 	for first, want := range map[string]bool{stop: true, `tidy {}`: false} {

@@ -169,6 +169,9 @@ func keepConditions(r *metav1.RetentionRule, matched []*Tag, now int64) (out []k
 	// builds would displace the images that are running.
 	among("pulled last", r.GetKeepLastPulled(), ranking(byPull).own)
 	among("pulled or pushed last", r.GetKeepLastPulled(), ranking(byUse).own)
+	if slices.ContainsFunc(matched, func(t *Tag) bool { return t.Adopted }) {
+		among("pulled or pushed last, by date", r.GetKeepLastPulled(), ranking(byUseWithDate).own)
+	}
 	if slices.ContainsFunc(matched, func(t *Tag) bool { return t.SharedPull }) {
 		among("pulled last, counting the pulls of shared platforms", r.GetKeepLastPulled(), byPull)
 	}

@@ -35,10 +35,11 @@ func byPull(t *Tag) (int64, bool) {
 	return pullOffset + t.Pulled, true
 }
 
-// byPossiblePull is like byPull, but assumes that a tag was pulled until its import or restore. Such a tag displaces no other.
+// byPossiblePull is like byPull, but assumes that a tag was pulled until its import or restore. Such a tag displaces no other, even
+// after a pull here, because clients may still use the registry from which it was copied.
 func byPossiblePull(t *Tag) (int64, bool) {
-	if (t.Copied || t.Restored) && t.Pulled < t.Pushed {
-		return pullOffset + t.Pushed, false
+	if t.Copied || t.Restored {
+		return pullOffset + t.lastUsed(), false
 	}
 	return byPull(t)
 }
@@ -53,6 +54,15 @@ func byUse(t *Tag) (int64, bool) {
 		return max(0, pulled), true
 	}
 	return max(t.origin(t.Pushed), pulled), !t.Undated
+}
+
+// byUseWithDate is like byUse, but includes the pushes to a registry that was imported in place.
+func byUseWithDate(t *Tag) (int64, bool) {
+	rank, counts := byUse(t)
+	if t.Adopted && !t.Undated {
+		rank = max(rank, t.Date)
+	}
+	return rank, counts
 }
 
 // alternative returns the same order with Alternative in place of Origin.
