@@ -71,14 +71,15 @@ func TestThePreviewOfARenamePredictsThePullsOfUntaggedImages(t *testing.T) {
 		"lost exemption":   {cleanPulls, exempt("a/**"), Unmet},
 		"gained exemption": {cleanPulls, exempt("b/**"), Met},
 		"lost signer":      {strings.Replace(twoSigners, `name: "ci"`, `name: "ci" except: "b/**"`, 1) + signedPulls, nil, Unmet},
-		"lost scanner": {cleanPulls, func(c *admissionFixture, _ Digest) {
-			c.must(c.text(`set_scanners {scanners {name: "s" repositories: "a/**"}}`))
-		}, Met},
+		"lost scanner":     {cleanPulls, nil, Met},
 		"gained revocation": {twoSigners + signedPulls, func(c *admissionFixture, d Digest) {
 			c.must(c.text(`set_revocation {revocation {what: REVOKED_IMAGE id: %s repositories: "b/**" reason: "r"}}`, quoted(d.Bytes())))
 		}, Unmet},
 	} {
 		c := newAdmissionFixture(t, twoSigners)
+		if name == "lost scanner" { // before the push, or it would count as a former scanner of the new name
+			c.must(c.text(`set_scanners {scanners {name: "s" repositories: "a/**"}}`))
+		}
 		d := c.scan(c.release("one"), vulnerability("CVE-1", "high", ""))
 		c.policy(test.policy)
 		if test.setup != nil {

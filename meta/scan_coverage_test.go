@@ -176,3 +176,38 @@ func TestThePagesOfViolationsCountEachTagOnce(t *testing.T) {
 		}
 	}
 }
+
+func TestAnExpiredReportDoesNotAdmitAnImageToAnotherRepository(t *testing.T) {
+	c := newAdmissionFixture(t, cleanProd)
+	d := c.scanWith(c.wall-83*units.Day, c.image("one"))
+	c.database(c.wall, "")
+	c.expect(c.put("a/other", d, "prod"), "denied", newContentPrefix)
+}
+
+func TestPullsUseTheFormerScannersUntilANewOneHasReported(t *testing.T) {
+	const both = `scanners {name: "new"} scanners {name: "s"}`
+	c := newAdmissionFixture(t, "")
+	good, bad := c.scan(c.image("good")), c.scan(c.image("bad"), vulnerability("CVE-1", "high", "2"))
+	c.must(c.text(`set_scanners {%s}`, both))
+	c.policy(failClosed)
+	c.expect(c.move(good), "pending", "new has not scanned it")
+	c.pulls("prod", c.scan(c.image("pushed after the change")), "pending")
+	for _, scanners := range []string{both, "", `scanners {name: "s" repositories: "b/**"}`, `scanners {name: "new"}`} {
+		c.must(c.text(`set_scanners {%s}`, scanners))
+		c.policy(failClosed)
+		c.pulls("prod", good, "quiet")
+		c.policy(cleanProdPulls)
+		c.pulls("prod", bad, "denied")
+	}
+	c.must(c.text(`put_report {repository: %q digest: %s scanner: "new" report {outcome: SCAN_OUTCOME_DONE}}`, app, quoted(bad.Bytes())))
+	c.pulls("prod", bad, "quiet")
+}
+
+func TestAScannerThatWasRemovedBeforeVersion12DeniesNoPull(t *testing.T) {
+	c := newAdmissionFixtureOfVersion(t, version11)
+	c.policy(cleanProdPulls)
+	bad := c.scan(c.image("bad"), vulnerability("CVE-1", "high", "2"))
+	c.must(c.text(`set_scanners {}`))
+	c.must(c.text(raiseTo12))
+	c.pulls("prod", bad, "quiet")
+}

@@ -22,6 +22,7 @@ func (sc *scanCheck) findGaps(results map[Digest][]scanResult) (gaps scanGaps) {
 	t := sc.tree(sc.image)
 	anyScanned := false
 	for _, platform := range t.leaves {
+		results[platform] = sc.withFormerScanners(platform, results[platform])
 		state := scanStateOf(results[platform])
 		sc.outdated = sc.outdated || state == rescanFailed || hasOutdated(results[platform], sc.now)
 		if state >= rescanFailed {
@@ -87,8 +88,6 @@ func (sc *scanCheck) addGaps(gaps *scanGaps, platform Digest, results []scanResu
 			gaps.missing = name + " is unavailable"
 		case !scanExpected(r.scanner, r.report) || paused(sc.system):
 			gaps.missing = name + " is paused since a restore"
-		case r.expired && sc.scanSource(r.scanner, platform) == "":
-			gaps.missing = name + " has not scanned it recently: push it under a tag without a policy first"
 		default:
 			gaps.waiting = name + " has not scanned it"
 			if r.expired {

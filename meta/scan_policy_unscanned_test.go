@@ -37,6 +37,9 @@ func TestUnscannedImageIsDeniedOnlyIfConfigured(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			c := newAdmissionFixture(t, failClosed)
+			if name == "second scanner down" { // pulls do not wait for a scanner that is newer than the image
+				c.must(c.text(`set_scanners {scanners {name: "s"} scanners {name: "t"}}`))
+			}
 			d := c.image("one")
 			index := c.indexOf(d)
 			happens(c, d)

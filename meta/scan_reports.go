@@ -12,7 +12,7 @@ import (
 )
 
 const (
-	rangeScanners byte = 0x84 // (single row) -> Scanners
+	rangeScanners byte = 0x84 // (nothing), or ^index at which they were replaced -> Scanners
 	rangeReport   byte = 0x85 // digest, name scanner -> Report
 	// digest, name scanner, byte ^severity, byte class, name id, name package, name version -> Finding
 	rangeFinding     byte = 0x86
@@ -162,6 +162,7 @@ func (t reports) setScanners(c *metav1.SetScanners) (*metav1.Result, error) {
 			s.Since = old[at].GetSince()
 		}
 	}
+	t.keepFormerScanners(old, row.GetScanners())
 	t.tx.put(prefixKey(nil, rangeScanners), row)
 	prefix := []byte{rangeWanted, byte(metav1.Examination_EXAMINATION_SCAN)}
 	keys, _, _ := list(&t.tx.rows, prefix, nil, maxStep, func(rest, _ []byte) ([]byte, bool) { return bytes.Clone(rest), true })
