@@ -216,9 +216,14 @@ func (p *pipeline) buildReport(ctx context.Context, m image, h *scannerHealth) (
 		r.Trouble = redact(err, append(p.secrets(), t.token, t.authorization(false)))
 		return r, result{}
 	}
+	database := cmp.Or(h.database, plausibleDate(found.database))
+	if !database.IsZero() && database.UnixNano() < m.report.GetDatabaseTime() { // checked last, because a scan makes an adapter update
+		r.Trouble = "the scanner's database is older than that of the last report: update it"
+		return r, result{}
+	}
 	r.Outcome, r.Program, r.Covered = outcomeDone, meta.Line(cmp.Or(found.product, h.product), maxProduct), found.coverage
 	meta.SetAssessment(r, found.unassessed)
-	if database := cmp.Or(h.database, plausibleDate(found.database)); !database.IsZero() {
+	if !database.IsZero() {
 		r.DatabaseTime = database.UnixNano()
 		p.reportedDatabase.Store(r.GetDatabaseTime())
 	}

@@ -74,3 +74,19 @@ func TestARequestWaitsForItsScannerAndSurvivesTheLeader(t *testing.T) {
 		})
 	})
 }
+
+func TestAnOlderDatabaseDoesNotReplaceAReport(t *testing.T) {
+	withHarness(t, func(w *harness) {
+		d := w.image("a/x", "1")
+		w.wantScans(time.Minute, "1")
+		w.set(func() { w.database = w.database.Add(-time.Hour) })
+		w.start()
+		w.do(`request_scan {request {repositories: "a/x"}}`)
+		w.wantScans(10*time.Second, "1")
+		w.wantReport(d, "FAILED the scanner's database is older than that of the last report: update it CVE-1")
+		w.wantRequests(0)
+		w.set(func() { w.database = time.Now() })
+		w.wait(10 * time.Minute)
+		w.wantReport(d, "DONE CVE-1")
+	})
+}
