@@ -45,7 +45,7 @@ func (v *View) WalkImages(
 		}
 		pinned, _ := v.HasPin(repository, d) // the error is kept in rows.err
 		tags, inIndex := v.tagsOf(repository, d, maxStep), len(v.parents(repository, d, 1)) > 0
-		untagged := len(tags) == 0 && (pinned || !inIndex)
+		untagged := (pinned || !inIndex) && !slices.ContainsFunc(tags, func(tag string) bool { return !isSelfTag(tag, d) })
 		decidedByTags := !inIndex && slices.ContainsFunc(tags, func(tag string) bool { return SubjectOfTag(tag) == "" })
 		ev := v.evaluatorWith(nil, repository, 0)
 		if decidedByTags && set == OtherImages && ev.extendsRevocations() {

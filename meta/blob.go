@@ -245,7 +245,7 @@ func (v *View) MountSource(d Digest, allowed func(repository string) bool) (stri
 func (v *View) NeedsConfirm(repository string, d Digest) (bool, error) {
 	quarter := v.settings().GetGrace() / 4
 	if row := v.manifestSummary(repository, d); row != nil && v.ClusterTime() >= row.GetConfirmed()+quarter &&
-		!v.hasPrefix(inRepository(nil, rangeTagged, repository, d)) && !v.hasPrefix(inRepository(nil, rangeChild, repository, d)) {
+		!v.isTagged(repository, d) && !v.hasPrefix(inRepository(nil, rangeChild, repository, d)) {
 		return true, v.err
 	}
 	grace := v.grace(repository, d)

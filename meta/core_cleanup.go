@@ -126,9 +126,10 @@ func (t *txn) scheduleDeletion(repository string, d Digest) {
 
 // keepReason returns a message that says what keeps an existing manifest from being deleted by cleanup, or "" if nothing
 // does.
-func (r *rows) keepReason(repository string, d Digest, row *metav1.Manifest, now int64) string {
-	if tags := r.tagsOf(repository, d, 1); len(tags) > 0 {
-		return "tag " + tags[0] + " names it"
+func (a Access) keepReason(repository string, d Digest, row *metav1.Manifest) string {
+	r := a.r
+	if tag := a.keepingTag(repository, d); tag != "" {
+		return "tag " + tag + " names it"
 	}
 	if parents := r.parents(repository, d, 1); len(parents) > 0 {
 		return "index " + parents[0].String() + " names it"
@@ -138,7 +139,7 @@ func (r *rows) keepReason(repository string, d Digest, row *metav1.Manifest, now
 		return "it is attached to " + subject.String()
 	case r.hasTaggedReferrer(repository, d, 1):
 		return "a tagged manifest is attached to it"
-	case pins{r, repository, now}.checkImage(false, d) != nil:
+	case pins{r, repository, a.now}.checkImage(false, d) != nil:
 		return "it is pinned"
 	}
 	return ""
@@ -153,7 +154,7 @@ func (t *txn) deleteIfUnused(repository string, d Digest) (work int) {
 		t.postpone(cleanupTask{inRepository(nil, rangeManifest, repository, d), t.cause}, t.now()+renameRecheckInterval)
 		return 0
 	}
-	if row == nil || t.repository(repository).GetDeleting() || t.keepReason(repository, d, row, t.now()) != "" {
+	if row == nil || t.repository(repository).GetDeleting() || t.access().keepReason(repository, d, row) != "" {
 		return 0
 	}
 	if f := t.freeze(repository, t.now()); f != nil {
@@ -164,6 +165,11 @@ func (t *txn) deleteIfUnused(repository string, d Digest) (work int) {
 	if left > 0 && t.settings().GetSparseIndexes() && undoable(t.cause) {
 		t.postpone(cleanupTask{inRepository(nil, rangeManifest, repository, d), t.cause}, t.now()+left)
 		return 0
+	}
+	for _, selfTag := range t.tagsOf(repository, d, 1) {
+		if err := t.dropTag(repository, selfTag, d); err != nil {
+			return 0
+		}
 	}
 	t.dropManifest(repository, d, row, true)
 	t.event(&metav1.Event{Action: metav1.Action_ACTION_DELETE_MANIFEST, Repository: repository, Before: d.Bytes()})
@@ -214,7 +220,7 @@ func (t *txn) scheduleFormerSignatures(repository, tag string) {
 		if row == nil || seen[d] {
 			continue
 		}
-		if undoable(t.cause) && t.keepReason(repository, d, row, t.now()) == "" {
+		if undoable(t.cause) && t.access().keepReason(repository, d, row) == "" {
 			t.trash().addEntry(l, "", t.valueOf(repository, &metav1.Tag{Digest: d.Bytes(), Pushed: row.GetPushed()}), t.cause.GetEnding())
 		}
 		seen[d] = true

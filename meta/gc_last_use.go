@@ -34,7 +34,7 @@ func (v *View) PullIsUrgent(repository string, d Digest, now int64) (bool, error
 	}
 	ancestors := []Digest{d}
 	for i := 0; i < min(len(ancestors), maxAncestors); i++ {
-		if v.hasPrefix(inRepository(nil, rangeTagged, repository, ancestors[i])) {
+		if v.isTagged(repository, ancestors[i]) {
 			return false, v.err
 		}
 		ancestors = slices.Concat(ancestors, v.parents(repository, ancestors[i], maxAncestors))

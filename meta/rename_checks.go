@@ -135,7 +135,7 @@ func (a *renameAdmission) checkTag(key, _ []byte) (int, error) {
 // checkUntagged evaluates an image that no tag or index names. Only rules that deny its pulls count, as no rule denies its push.
 func (a *renameAdmission) checkUntagged(key, _ []byte) (int, error) {
 	_, d := cutDigestKey(key)
-	if len(a.tx.tagsOf(a.from, d, 1)) > 0 || len(a.tx.parents(a.from, d, 1)) > 0 {
+	if a.tx.isTagged(a.from, d) || len(a.tx.parents(a.from, d, 1)) > 0 {
 		return 0, nil
 	}
 	return a.check(inRange(stageUntagged, key), d.String(), func(ev *evaluator) (all []Ruling) {

@@ -52,8 +52,7 @@ func (s *throttledScan) replacedImages() []*replacedImage {
 		image := images[d]
 		if image == nil {
 			row := s.r.manifest(s.repository, d)
-			if row == nil || s.r.hasPrefix(inRepository(nil, rangeTagged, s.repository, d)) ||
-				s.r.hasPrefix(inRepository(nil, rangeChild, s.repository, d)) {
+			if row == nil || s.r.isTagged(s.repository, d) || s.r.hasPrefix(inRepository(nil, rangeChild, s.repository, d)) {
 				return s.step()
 			}
 			image = &replacedImage{digest: d, row: row}
@@ -103,7 +102,7 @@ func (r Retention) replacedVerdict(repository string, image *replacedImage, rule
 			return retention.Verdict{Reason: "it also had the tag " + tag + ", which no rule with delete_replaced matches"}
 		}
 	}
-	reason := cmp.Or(r.v.keepReason(repository, image.digest, image.row, r.v.now()), r.v.signsPlatform(repository, image.digest, nil))
+	reason := cmp.Or(r.v.Access().keepReason(repository, image.digest, image.row), r.v.signsPlatform(repository, image.digest, nil))
 	if reason != "" {
 		return retention.Verdict{Reason: reason}
 	}
@@ -144,7 +143,7 @@ func (t runs) expireReplaced(c *metav1.ExpireTags, v *metav1.TagValue, once bool
 	row := t.tx.manifest(repository, d)
 	if row == nil || uint64(row.GetConfirmed()) != v.GetRevision() ||
 		t.tx.checkWritable(repository) != nil || t.tx.freeze(repository, t.tx.now()) != nil ||
-		deletionProtection(t.tx.rules, repository, tag) != "" || t.tx.keepReason(repository, d, row, t.tx.now()) != "" {
+		deletionProtection(t.tx.rules, repository, tag) != "" || t.tx.access().keepReason(repository, d, row) != "" {
 		return false
 	}
 	if _, pulled := t.tx.lastUse(repository, d); pulled > c.GetJudged() {

@@ -36,6 +36,27 @@ func tagsOfSubject(d Digest) (tags []string) {
 	return tags
 }
 
+// isSelfTag reports whether a tag of the manifest d is sha256-<hex of d>, which `cosign copy` adds to each image and platform.
+func isSelfTag(tag string, d Digest) bool {
+	return SubjectOfTag(tag) == d && !strings.Contains(tag, ".")
+}
+
+// isTagged reports whether a manifest has a tag other than its self tag.
+func (r *rows) isTagged(repository string, d Digest) bool {
+	return slices.ContainsFunc(r.tagsOf(repository, d, 2), func(tag string) bool { return !isSelfTag(tag, d) })
+}
+
+// keepingTag returns a tag that keeps a manifest from cleanup, or "". From version 12 on, an unprotected self tag is deleted with its
+// image, like any fallback tag. It still prevents garbage collection, because it may be the only tag that the image was given.
+func (a Access) keepingTag(repository string, d Digest) string {
+	for _, tag := range a.r.tagsOf(repository, d, 2) {
+		if !isSelfTag(tag, d) || a.system.GetVersion() < version12 || deletionProtection(a.rules, repository, tag) != "" {
+			return tag
+		}
+	}
+	return ""
+}
+
 // addsSignature reports whether moving a fallback tag from old to d, a manifest in the repository from, only adds
 // signatures, attestations or referrers. Clients rewrite the whole list for each addition. Cosign's .sbom is not a list.
 func (g Guard) addsSignature(tag string, old Digest, from string, d Digest) bool {

@@ -81,7 +81,7 @@ func (g Guard) DropPlatforms(index Digest) error {
 	all := reachable([]Digest{index}, repositoryRows{r, g.repository}.children)
 	isOutside := func(d Digest) bool { return !slices.Contains(all, d) }
 	exclusive := slices.DeleteFunc(slices.Clone(all), func(d Digest) bool {
-		return len(r.tagsOf(g.repository, d, 1)) > 0 || slices.ContainsFunc(r.parents(g.repository, d, maxNamesInError), isOutside)
+		return g.access.keepingTag(g.repository, d) != "" || slices.ContainsFunc(r.parents(g.repository, d, maxNamesInError), isOutside)
 	})
 	return g.checkFormerTags(exclusive...)
 }

@@ -211,7 +211,7 @@ func (h History) Now(v Value) Digest {
 // Remains returns a message that explains why a permanently deleted manifest still exists, or "" if it does not.
 func (h History) Remains(repository string, d Digest) (reason string, err error) {
 	if row := h.v.manifest(repository, d); row != nil {
-		reason = h.v.keepReason(repository, d, row, h.v.now())
+		reason = h.v.Access().keepReason(repository, d, row)
 	} else if h.v.held(h.v.life(repository), d) != nil {
 		reason = "an index in the trash references it"
 	}

@@ -25,7 +25,7 @@ func (m Remnants) Describe(image Digest, children ...Digest) (messages []string,
 	reachable([]Digest{image}, func(d Digest) (platforms []Digest) {
 		state := "in the trash"
 		if row := r.manifest(repository, d); row != nil {
-			reason := r.keepReason(repository, d, row, m.Guard.access.now)
+			reason := m.Guard.access.keepReason(repository, d, row)
 			if m.SkipShared && reason != "" && d != image {
 				return nil
 			}

@@ -59,6 +59,8 @@ var upgradeChecks = []upgradeCheck{
 		"sign, rebuild or exempt them there, or, except in a cache, give push permission to the clients that promote them"},
 	{version12, (*View).cachesToEnforce, "makes registry-wide policies deny pulls in these caches, whose source a project controls",
 		"exclude them from the policies, or let a registry-wide admin configure them with a registry-wide remote"},
+	{version12, (*View).repositoriesWithSelfTags, "lets retention delete images despite their own tag sha256-DIGEST in these repositories",
+		"pin the images that are in use, or protect those tags from deletion"},
 	{version12, (*View).repositoriesKeepingFormerTags, "makes retention keep the former images of protected tags in these repositories",
 		"allow the deletion of tags that move with each build"},
 	{version12, (*View).ExpiringAutomations, "stops these objects, whose creators no longer log in by single sign-on", SignOnAdvice},

@@ -135,6 +135,28 @@ func (v *View) repositoriesKeepingFormerTags(int64) (names []string) {
 	return names
 }
 
+// repositoriesWithSelfTags returns the repositories with retention rules in which a self tag will no longer keep its image.
+func (v *View) repositoriesWithSelfTags(int64) (names []string) {
+	r, _ := v.Retention() // the error is kept in rows.err
+	v.repositoriesUnder("", func(name string, _ *metav1.Repository) bool {
+		if rules, _ := r.rulesFor(name); len(rules) == 0 {
+			return true
+		}
+		prefix := nameKey(nil, rangeTagged, name)
+		v.scan(prefix, nil, func(k, _ []byte) bool {
+			d, rest := cutDigest(k[len(prefix):])
+			tag, _ := cutName(rest)
+			found := isSelfTag(tag, d) && deletionProtection(v.rules, name, tag) == ""
+			if found {
+				names = append(names, name)
+			}
+			return !found
+		})
+		return true
+	})
+	return names
+}
+
 // hasCompletedScan reports whether a platform of an image has a completed scan whose report matches.
 func (v *View) hasCompletedScan(repository string, d Digest, matches func(*metav1.Report) bool) bool {
 	scanners, _ := v.ScannersOf(repository) // the error is kept in rows.err
@@ -176,7 +198,7 @@ func (v *View) findImages(
 		})
 		if len(byDigest) > 0 {
 			v.eachDigestIn(repository, func(d Digest) bool {
-				isTagged := v.taggedReference(repository, d) != ""
+				isTagged := v.isTagged(repository, d) || (len(v.parents(repository, d, 1)) > 0 && v.taggedReference(repository, d) != "")
 				return isTagged || v.evaluator(repository, 0).isAttachment(d) || check(byDigest, repository, "@"+d.String(), d)
 			})
 		}

@@ -50,7 +50,7 @@ func (s *measurer) markNeeded(parts map[Digest]bool) {
 		if !s.step() {
 			continue
 		}
-		tagged := d != s.Image && len(s.v.tagsOf(s.Repositories, d, 1)) > 0
+		tagged := d != s.Image && s.v.Access().keepingTag(s.Repositories, d) != ""
 		if tagged || slices.ContainsFunc(s.v.parents(s.Repositories, d, len(parts)+1), foreign) {
 			needed = append(needed, d)
 		}
