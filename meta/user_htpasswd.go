@@ -19,7 +19,10 @@ const UnknownLine = "unknown"
 
 const htpasswdRecords = "htpasswd file"
 
-// removedLineKey returns the key of a SecretName with the line of a user when a node recorded the removal.
+// removalGrace is the time in which a removed name may return with any line, because tools rewrite a file in several steps.
+const removalGrace = 10 * 60 * second
+
+// removedLineKey returns the key of a Secret with the time and the line of a user when a node recorded the removal.
 func removedLineKey(subject string) []byte {
 	return addName(nameKey(nil, rangeExternalID, "removed line"), subject)
 }
@@ -66,8 +69,8 @@ func (v *View) UnrecordedHtpasswdUsers(members []string) (map[string]string, err
 	access.EachHtpasswdLine(func(subject, node, line string) {
 		if slices.Contains(members, node) {
 			recorded[subject] = true
-		} else if line != "" {
-			lines[subject] = line
+		} else if last := cmp.Or(line, access.RemovedLine(subject)); last != "" {
+			lines[subject] = last
 		}
 	})
 	maps.DeleteFunc(lines, func(subject, _ string) bool { return recorded[subject] || access.IgnoresHtpasswd(subject) })
@@ -76,23 +79,50 @@ func (v *View) UnrecordedHtpasswdUsers(members []string) (map[string]string, err
 
 // RemovedLine returns the line of a user whose removal is recorded, or "". It leaves a store error to View.Err.
 func (a Access) RemovedLine(subject string) string {
-	return lookup[metav1.SecretName](a.r, removedLineKey(subject)).GetId()
+	return lookup[metav1.Secret](a.r, removedLineKey(subject)).GetRemovedLine()
+}
+
+// htpasswdLines returns the HtpasswdLine of each node that has a record of a user.
+func (a Access) htpasswdLines(subject string) map[string]string {
+	prefix, lines := htpasswdUserKey(subject), map[string]string{}
+	a.r.scan(prefix, nil, func(k, value []byte) bool {
+		node, _ := cutName(k[len(prefix):])
+		row := &metav1.SecretName{}
+		ok := a.r.decode(k, value, row)
+		lines[node] = row.GetId()
+		return ok
+	})
+	return lines
+}
+
+// recordedRemoval reports whether a node's record of a user is a removal.
+func (a Access) recordedRemoval(subject, node string) bool {
+	return a.r.has(addName(htpasswdUserKey(subject), node)) && a.HtpasswdLine(subject, node) == ""
 }
 
 // RejectsLine reports whether a line of a node's file has a name that is reserved for an account or for a removed line. A line that
-// has replaced an account before version 12 stays valid. It leaves a store error to View.Err.
-func (a Access) RejectsLine(subject, node, line string) bool {
+// has replaced an account before version 12 stays valid on all nodes. now is a wall time. It leaves a store error to View.Err.
+func (a Access) RejectsLine(subject, node, line string, now int64) bool {
 	if line == "" || a.system.GetVersion() < version12 || a.IgnoresHtpasswd(subject) {
 		return false
 	}
 	if a.Account(subject) != nil {
-		return a.HtpasswdLine(subject, node) == "" && !a.r.has(secretKey(nil, subject, line))
+		for _, recorded := range a.htpasswdLines(subject) {
+			if recorded != "" {
+				return false
+			}
+		}
+		return !a.r.has(secretKey(nil, subject, line))
 	}
-	removed := a.RemovedLine(subject)
+	row := lookup[metav1.Secret](a.r, removedLineKey(subject))
+	if row == nil || (now < row.GetCreated().GetWallTime()+removalGrace && a.recordedRemoval(subject, node)) {
+		return false
+	}
+	removed := row.GetRemovedLine()
 	if line == removed { // A node without a record, such as a standby, may have an old copy of the file.
 		return !a.r.has(addName(htpasswdUserKey(subject), node))
 	}
-	return removed != "" && a.rules.Names(subject) && line != a.HtpasswdLine(subject, node)
+	return a.rules.Names(subject) && line != a.HtpasswdLine(subject, node)
 }
 
 // hasHtpasswdRoles reports whether the roles of a name belong to a present or former user of an htpasswd file.
@@ -100,8 +130,8 @@ func (a Access) hasHtpasswdRoles(subject string) bool {
 	return a.rules.Names(subject) && a.HtpasswdRecorded(subject)
 }
 
-// noteHtpasswdUser records a user's line or its removal. A removal ties the personal tokens and the roles to the line, until the same
-// node has that line again.
+// noteHtpasswdUser records a user's line or its removal. A removal ties the personal tokens and the roles to the line, until a node
+// that has recorded the removal has that line again. The records of former members are deleted.
 func (t accounts) noteHtpasswdUser(c *metav1.NotePassword) {
 	subject, node := c.GetSubject(), t.tx.env.GetNodeId()
 	row := &metav1.SecretName{Subject: subject}
@@ -109,20 +139,21 @@ func (t accounts) noteHtpasswdUser(c *metav1.NotePassword) {
 		row.Id = c.GetId()
 	}
 	key, access := addName(htpasswdUserKey(subject), node), t.tx.access()
-	returns := !c.GetRemoved() && t.tx.has(key) && access.HtpasswdLine(subject, node) == ""
+	returns := !c.GetRemoved() && access.recordedRemoval(subject, node)
 	switch {
 	case returns, !c.GetRemoved() && !t.tx.rules.Names(subject):
 		t.releaseRemovedLine(subject)
-	case c.GetRemoved() && c.GetId() != UnknownLine:
-		t.tx.put(removedLineKey(subject), &metav1.SecretName{Id: cmp.Or(access.RemovedLine(subject), c.GetId())})
+	case c.GetRemoved() && c.GetId() != UnknownLine && access.RemovedLine(subject) == "":
+		t.tx.put(removedLineKey(subject), &metav1.Secret{RemovedLine: c.GetId(), Created: t.tx.stamp()})
 	}
 	t.tx.noteRevocation(c.GetRemoved())
+	t.deleteHtpasswdRecords(subject, func(id string) bool { return !t.tx.has(nameKey(nil, rangeNode, id)) })
 	t.tx.put(key, row)
 	for _, s := range t.secretsOf(subject) {
 		switch {
 		case c.GetRemoved() && !s.Password() && s.GetSource() == "" && s.GetRemovedLine() == "":
 			s.RemovedLine, s.Nodes = c.GetId(), []string{node}
-		case !c.GetRemoved() && s.GetRemovedLine() == c.GetId() && slices.Contains(s.GetNodes(), node):
+		case !c.GetRemoved() && s.GetRemovedLine() == c.GetId() && (returns || slices.Contains(s.GetNodes(), node)):
 			s.RemovedLine, s.Nodes = "", nil
 		default:
 			continue
@@ -141,12 +172,13 @@ func (t accounts) releaseRemovedLine(subject string) {
 // forgetHtpasswdUser deletes the records of a user.
 func (t accounts) forgetHtpasswdUser(subject string) {
 	t.releaseRemovedLine(subject)
-	var keys [][]byte
-	t.tx.scan(htpasswdUserKey(subject), nil, func(k, _ []byte) bool {
-		keys = append(keys, slices.Clone(k))
-		return true
-	})
-	for _, key := range keys {
-		t.tx.del(key)
+	t.deleteHtpasswdRecords(subject, func(string) bool { return true })
+}
+
+func (t accounts) deleteHtpasswdRecords(subject string, matches func(node string) bool) {
+	for _, node := range slices.Sorted(maps.Keys(t.tx.access().htpasswdLines(subject))) {
+		if matches(node) {
+			t.tx.del(addName(htpasswdUserKey(subject), node))
+		}
 	}
 }

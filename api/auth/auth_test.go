@@ -463,7 +463,7 @@ func FuzzHtpasswd(f *testing.F) {
 		f.Add([]byte(s))
 	}
 	f.Fuzz(func(t *testing.T, body []byte) {
-		users, problems := parseHtpasswd(body)
+		users, _, problems := parseHtpasswd(body, maxReportedLines)
 		if len(problems) > maxReportedLines+1 {
 			t.Errorf("%d faults", len(problems))
 		}

@@ -24,18 +24,13 @@ const (
 )
 
 // parseHtpasswd parses user:hash lines, skipping empty lines and those that start with #. A user's last line wins,
-// because people append to the file. It returns the valid users and, by line number, the problems of the other lines. The
-// problems never contain hashes.
-func parseHtpasswd(file []byte) (users map[string][]byte, problems []string) {
-	return parseHtpasswdLines(file, maxReportedLines)
-}
-
-// parseHtpasswdLines is like parseHtpasswd, with a given limit on the problems that are reported individually.
-func parseHtpasswdLines(file []byte, maxProblems int) (users map[string][]byte, problems []string) {
-	users = map[string][]byte{}
+// because people append to the file. It returns the valid users, all names including those with an invalid hash, and the problems of
+// up to maxProblems lines. The problems never contain hashes.
+func parseHtpasswd(file []byte, maxProblems int) (users map[string][]byte, names map[string]bool, problems []string) {
+	users, names = map[string][]byte{}, map[string]bool{}
 	text, _, err := transform.Bytes(utf16.BOMOverride(transform.Nop), file) // PowerShell's > writes UTF-16
 	if err != nil {
-		return users, []string{err.Error()}
+		return users, names, []string{err.Error()}
 	}
 	line, unreported := 0, 0
 	for raw := range bytes.Lines(text) {
@@ -45,6 +40,7 @@ func parseHtpasswdLines(file []byte, maxProblems int) (users map[string][]byte, 
 			continue
 		}
 		user, hash, err := parseEntry(entry)
+		names[user] = true
 		delete(users, user)
 		switch {
 		case err == nil:
@@ -58,7 +54,7 @@ func parseHtpasswdLines(file []byte, maxProblems int) (users map[string][]byte, 
 	if unreported > 0 {
 		problems = append(problems, fmt.Sprintf("%d more lines", unreported))
 	}
-	return users, problems
+	return users, names, problems
 }
 
 // parseEntry parses one line. It returns the user even if the hash is invalid.

@@ -60,6 +60,7 @@ type fileState struct {
 	problem string
 	// skipped describes the invalid lines.
 	skipped []string
+	names   map[string]bool
 }
 
 func openHtpasswd(c Config) (*htpasswdFile, error) {
@@ -85,7 +86,9 @@ func openHtpasswd(c Config) (*htpasswdFile, error) {
 
 // install activates a file's users and logs its invalid lines.
 func (p *htpasswdFile) install(users map[string][]byte, seen fileState) {
-	p.current.Store(newUserSet(users, p.ttl, p.current.Load()))
+	set := newUserSet(users, p.ttl, p.current.Load())
+	set.names = seen.names
+	p.current.Store(set)
 	p.seen = seen
 	for _, problem := range seen.skipped {
 		p.log.Warn("htpasswd: a line is invalid, and its user cannot log in", "path", p.path, "fault", problem)
@@ -128,8 +131,8 @@ func (p *htpasswdFile) read() (map[string][]byte, fileState, error) {
 	if err != nil {
 		return nil, s, err
 	}
-	users, problems := parseHtpasswd(body)
-	s.skipped = problems
+	users, names, problems := parseHtpasswd(body, maxReportedLines)
+	s.names, s.skipped = names, problems
 	switch {
 	case len(users) > 0:
 		return users, s, nil

@@ -48,7 +48,7 @@ func (a *Authenticator) checkUser(access meta.Access, l *login) error {
 		return a.checkLocalUser(access, l)
 	case set.lines[name] == "":
 		return unauthenticated("%s is not in the htpasswd file", l.Subject)
-	case access.RejectsLine(l.Subject, a.cfg.NodeID, set.lines[name]):
+	case access.RejectsLine(l.Subject, a.cfg.NodeID, set.lines[name], time.Now().UnixNano()):
 		return unauthenticated("the name %s is reserved for a former user: ask an admin to run `pontoon user confirm NAME` "+
 			"if you are the same person, or `pontoon user delete NAME --remove-roles` if you are not", l.Subject)
 	case l.line == "" || l.line == set.lines[name]:
@@ -135,7 +135,7 @@ func (a *Authenticator) recordUsers(ctx context.Context) error {
 		for name, line := range set.lines {
 			subject := policy.KindUser + name
 			isNew := v.Access().HtpasswdLine(subject, a.cfg.NodeID) != line
-			if isNew && a.tracksUser(v.Access(), subject) && !v.Access().RejectsLine(subject, a.cfg.NodeID, line) {
+			if isNew && a.tracksUser(v.Access(), subject) && !v.Access().RejectsLine(subject, a.cfg.NodeID, line, time.Now().UnixNano()) {
 				changed[subject] = line
 			}
 		}
@@ -215,6 +215,8 @@ type leavers struct {
 	lines map[string]string
 	// due is the time by which the members that have such a user's line have recorded it.
 	due time.Time
+	// started is true after the first update.
+	started bool
 	// members, finalized and file are from the previous call of update.
 	members   []string
 	finalized bool
@@ -237,11 +239,14 @@ func (e *leavers) update(v *meta.View, file *userSet) error {
 		return err
 	}
 	for subject, line := range unrecorded {
-		if changed && !file.hasSubject(subject) {
-			e.lines[subject] = cmp.Or(e.lines[subject], line, e.file.lineOf(subject), meta.UnknownLine)
+		line = cmp.Or(e.lines[subject], line, e.file.lineOf(subject))
+		awaitsLine := e.started && line == "" && !e.file.hasSubject(subject) // a new user's token can arrive before the file
+		if changed && !file.hasSubject(subject) && !awaitsLine {
+			e.lines[subject] = cmp.Or(line, meta.UnknownLine)
 			e.due = time.Now().Add(3 * flushInterval)
 		}
 	}
+	e.started = true
 	e.members, e.finalized, e.file = members, v.Access().Identities() == nil, file
 	maps.DeleteFunc(e.lines, func(subject, line string) bool {
 		_, isUnrecorded := unrecorded[subject]
@@ -256,7 +261,9 @@ func (u *userSet) lineOf(subject string) string {
 	return u.lines[strings.TrimPrefix(subject, policy.KindUser)]
 }
 
-func (u *userSet) hasSubject(subject string) bool { return u.lineOf(subject) != "" }
+func (u *userSet) hasSubject(subject string) bool {
+	return u.names[strings.TrimPrefix(subject, policy.KindUser)]
+}
 
 // recordLeavers records the removal of the users in e, once e is due or the name has a new line. Below version 12, it only reports them.
 func (a *Authenticator) recordLeavers(ctx context.Context, e *leavers) error {

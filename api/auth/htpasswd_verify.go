@@ -41,6 +41,8 @@ const (
 // starts with an empty cache.
 type userSet struct {
 	hashes map[string][]byte
+	// names includes the users with an invalid hash, who cannot log in but have not been removed.
+	names map[string]bool
 	// schemes holds the distinct schemes of the hashes.
 	schemes []string
 	valid   *ttlCache[struct{}]

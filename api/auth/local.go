@@ -7,6 +7,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"time"
 	"unicode"
 
 	"github.com/pontoon-registry/pontoon/api/internal/passwords"
@@ -104,7 +105,7 @@ func (a *Authenticator) inHtpasswd(access meta.Access, name string) bool {
 
 // rejectsLine reports whether name has a line in this node's htpasswd file, but is reserved for another user.
 func (a *Authenticator) rejectsLine(access meta.Access, name string) bool {
-	return access.RejectsLine(policy.KindUser+name, a.cfg.NodeID, a.users.snapshot().lines[name])
+	return access.RejectsLine(policy.KindUser+name, a.cfg.NodeID, a.users.snapshot().lines[name], time.Now().UnixNano())
 }
 
 // checkReservedLines reports the names for which rejectsLine is true.

@@ -33,7 +33,7 @@ func (a *Authenticator) ReadHtpasswd(ctx context.Context, file []byte) (users []
 			return nil, nil, badRequest("read this node's htpasswd file: %v", err)
 		}
 	}
-	hashes, problems := parseHtpasswdLines(file, maxImportProblems)
+	hashes, _, problems := parseHtpasswd(file, maxImportProblems)
 	if !isOwnFile {
 		taken, err := a.removeTakenNames(ctx, hashes)
 		if err != nil {

@@ -132,10 +132,10 @@ func (a *Authenticator) checkMapping(access meta.Access, l *login) error {
 
 const issuerAdvice = "correct the claims for the new issuer or, if they are still right, remove the mapping and add it again"
 
-// issuerChanged reports whether an issuer had another URL when a policy revision was applied.
+// issuerChanged reports whether an issuer had another URL when a policy revision was applied. It ignores trailing slashes.
 func (a *Authenticator) issuerChanged(access meta.Access, issuer string, revision uint64) bool {
 	then, now := access.IssuerURL(issuer, revision), a.cfg.IssuerURLs[issuer]
-	return then != "" && now != "" && then != now
+	return then != "" && now != "" && strings.TrimRight(then, "/") != strings.TrimRight(now, "/")
 }
 
 // checkIssuerURLs reports the robots with a mapping for which issuerChanged is true.

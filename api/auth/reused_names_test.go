@@ -31,6 +31,8 @@ func TestNewLineGetsNoRolesOfAFormerLine(t *testing.T) {
 				d.expect(d.HasUser("dan") == (lines != ""), "true")
 			}
 			d.setFile("")
+			time.Sleep(11 * time.Minute)
+			d.setFile("") // another edit does not restart the grace period
 			d.setFile(entry(d.t, "dan", "namesake"))
 			d.wantPull(as("dan", "namesake"), "pontoon user confirm")
 			d.expect(d.HasUser("dan"), "false")
@@ -46,10 +48,61 @@ func TestRolesStayReservedAfterARemovalWithARestart(t *testing.T) {
 	withProviders(t, func(d *testNode, l *ledger, _ *fakeProviders) {
 		l.do(roleOfDan)
 		for _, name := range []string{"dan", "ben", "dan"} {
+			time.Sleep(11 * time.Minute)
 			d = l.newNodeWithFile(d.t, "n1", file(d.t, entry(d.t, name, name)))
 			d.expect(errors.Join(d.revokeLines(d.t.Context()), d.recordUsers(d.t.Context())), "nil")
 		}
 		d.wantPull(as("dan", "dan"), "pontoon user confirm")
+	})
+}
+
+func TestCorrectedFileReservesNoName(t *testing.T) {
+	for mistake, lasts := range map[string]time.Duration{"": time.Minute, "dan:$apr1$x$y\n": 11 * time.Minute} {
+		withProviders(t, func(d *testNode, l *ledger, _ *fakeProviders) {
+			l.do(roleOfDan)
+			d.run().setFile(entry(d.t, "dan", "first"))
+			d.setFile(mistake)
+			time.Sleep(lasts)
+			d.setFile(entry(d.t, "dan", "second"))
+			time.Sleep(11 * time.Minute)
+			d.wantPull(as("dan", "second"), "yes")
+		})
+	}
+}
+
+func TestLineReturnsAfterTheNodesWereReplaced(t *testing.T) {
+	withProviders(t, func(d *testNode, l *ledger, _ *fakeProviders) {
+		l.do(roleOfDan)
+		dan, token := entry(d.t, "dan", "first"), as("dan", l.issue("user:dan", ""))
+		for _, lines := range []string{dan, entry(d.t, "ben", "ben")} {
+			old := l.newNodeWithFile(d.t, "old", file(d.t, lines))
+			d.expect(errors.Join(old.revokeLines(d.t.Context()), old.recordUsers(d.t.Context())), "nil")
+		}
+		l.do("put_node {node {id: 'new'}}")
+		d = l.newNode(d.t, "new").run()
+		time.Sleep(11 * time.Minute)
+		d.setFile(dan)
+		d.setFile(entry(d.t, "dan", "changed"))
+		d.wantPull(as("dan", "changed"), "yes")
+		d.wantPull(token, "yes")
+		d.expect(d.viewLocal(func(v *meta.View) error {
+			v.Access().EachHtpasswdLine(func(_, node, _ string) { d.expect(node, "new") })
+			return v.Err()
+		}), "nil")
+	})
+}
+
+func TestFinalizationKeepsATokenThatPrecededItsLine(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := newLedgerAtVersion11(t)
+		d := l.newNode(t, "n2").run()
+		time.Sleep(time.Second)
+		token := as("cat", l.issue("user:cat", ""))
+		time.Sleep(time.Minute)
+		d.setFile(entry(t, "cat", "cat"))
+		l.do("raise_version {version: 12}")
+		time.Sleep(time.Minute)
+		d.wantPull(token, "yes")
 	})
 }
 
@@ -76,6 +129,7 @@ func TestLineThatReplacedAnAccountBeforeTheUpgradeKeepsWorking(t *testing.T) {
 		time.Sleep(2 * flushInterval)
 		d.setFile(entry(t, "ann", "changed"))
 		d.wantPull(as("ann", "changed"), "yes")
+		l.newNode(t, "n2").wantPull(as("ann", "ann"), "yes")
 	})
 }
 
@@ -127,7 +181,7 @@ func TestTrustMappingAppliesOnlyToItsIssuerURL(t *testing.T) {
 		d.wantPull(token, "another URL")
 		d.wantPull(job, "no longer allows")
 		d.expect(d.checkIssuerURLs(d.t.Context()), "robot:ci, robot:release")
-		restart("https://old.test")
+		restart("https://old.test/")
 		d.wantPull(token, "yes")
 		restart("https://new.test")
 		l.do(`apply_policy {revision: 1 sections: 'robots' policy {robots {name: 'ci' trust {issuer: 'ci' claims {name: 'sub' values: 'app:main'}}}}}`)
