@@ -60,12 +60,16 @@ type fallbackSource struct {
 	name string
 }
 
-// Presign implements blobs.Source. It declines for a damaged layer, so that the layer is served from the replica.
+// Presign implements blobs.Source. It declines for a damaged or unreadable layer, so that the layer is served from the replica.
 func (s fallbackSource) Presign(ctx context.Context, key string, lifetime time.Duration) (string, error) {
 	if s.r.damaged.has(key) {
 		return "", blobs.ErrUnsupported
 	}
-	return s.Source.Presign(ctx, key, lifetime)
+	layer, live := s.r.liveLayer(ctx, s.name, key)
+	if !live {
+		return s.Source.Presign(ctx, key, lifetime)
+	}
+	return presignReadable(ctx, s.Source, layer, lifetime, replicatedLayer{s, layer}.primaryFailed)
 }
 
 // Stat implements blobs.Source.

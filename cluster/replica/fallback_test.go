@@ -155,3 +155,31 @@ func TestTheNewestDamagedKeyIsAlwaysRemembered(t *testing.T) {
 		t.Errorf("%d keys are remembered, want %d", n, maxDamagedKeys)
 	}
 }
+
+// presigning is a store that signs URLs without contacting its server, as S3 does.
+type presigning struct{ blobs.Store }
+
+func (presigning) Presign(_ context.Context, key string, _ time.Duration) (string, error) {
+	return "https://store.test/" + key, nil
+}
+
+func TestOnlyAReadableLayerIsRedirected(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *testCluster) {
+		intact, missing := c.push(10), c.push(10)
+		c.lead()
+		c.expectComplete(untilCopied)
+		expect := func(l testLayer, redirected bool) {
+			t.Helper()
+			if _, err := c.node.Fallback(presigning{c.primary.blobs}).Presign(t.Context(), l.Key, time.Minute); (err == nil) != redirected {
+				t.Errorf("Presign = %v, want a redirect: %v", err, redirected)
+			}
+		}
+		check(t, c.primary.Delete(t.Context(), missing.Key))
+		expect(intact, true)
+		expect(missing, false)
+		time.Sleep(repairRetry + time.Second)
+		expect(missing, true)
+		c.primary.blobs.Set(blobstest.Fault{Action: "open", Before: blobs.ErrUnavailable})
+		expect(intact, false)
+	})
+}

@@ -77,8 +77,7 @@ func (s regionSource) find(ctx context.Context, key string) regionLayer {
 	return l
 }
 
-// Presign implements blobs.Store. It redirects only to a recorded copy in the home store. A redirected client cannot fall back to
-// another region, so the copy is read first.
+// Presign implements blobs.Store. It redirects only to a recorded copy in the home store.
 func (s regionSource) Presign(ctx context.Context, key string, lifetime time.Duration) (string, error) {
 	l := s.find(ctx, key)
 	if !l.regional {
@@ -88,19 +87,24 @@ func (s regionSource) Presign(ctx context.Context, key string, lifetime time.Dur
 	if !l.isIn(s.r.cfg.Home) || !copies.startsAtHome() {
 		return "", blobs.ErrUnsupported
 	}
-	url, err := s.Store.Presign(ctx, key, lifetime)
+	return presignReadable(ctx, s.Store, l.Layer, lifetime, copies.primaryFailed)
+}
+
+// presignReadable presigns a layer only if the store can read it, because a redirected client cannot fall back to another copy.
+func presignReadable(ctx context.Context, store blobs.Source, l paced.Layer, lifetime time.Duration, failed func(error)) (string, error) {
+	url, err := store.Presign(ctx, l.Key, lifetime)
 	if err != nil {
 		return "", err
 	}
-	if err := readLastByte(ctx, s.Store, l.Layer); err != nil {
-		copies.primaryFailed(err)
+	if err := readLastByte(ctx, store, l); err != nil {
+		failed(err)
 		return "", err
 	}
 	return url, nil
 }
 
 // readLastByte detects a missing, truncated or unreadable object with one request.
-func readLastByte(ctx context.Context, store blobs.Store, l paced.Layer) error {
+func readLastByte(ctx context.Context, store blobs.Source, l paced.Layer) error {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 	length := min(l.Size, 1)
