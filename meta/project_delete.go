@@ -9,7 +9,7 @@ import (
 )
 
 // deleteProject deletes an empty project and everything that a later project of the same name could inherit. If the project
-// has many tombstones, it deletes only a batch of them, and the result has more.
+// has many immutable tags, it deletes only a batch of them, and the result has more.
 func (t *txn) deleteProject(c *metav1.DeleteProject) (*metav1.Result, error) {
 	name := c.GetProject()
 	if policy.CheckProjectName(name) != nil || !t.access().ProjectExists(name) {
@@ -25,7 +25,7 @@ func (t *txn) deleteProject(c *metav1.DeleteProject) (*metav1.Result, error) {
 	if err := t.mayDropProjectAutomation(name); err != nil {
 		return nil, err
 	}
-	if t.dropTombstones(name) {
+	if t.dropTombstones(name) || t.dropInheritedTags(name) {
 		return countResult(0, true), nil
 	}
 	reusableBy := t.reusableBy(name)
@@ -38,7 +38,7 @@ func (t *txn) deleteProject(c *metav1.DeleteProject) (*metav1.Result, error) {
 	t.dropProjectAutomation(name)
 	t.dropProjectPolicy(name)
 	t.dropProjectFreezes(name)
-	if t.tracksRenames() { // inherited tags have no effect without these rows
+	if t.tracksRenames() {
 		t.eachFormerNames(name+"/", func(repository string, _ *metav1.FormerNames) { t.del(nameKey(nil, rangeFormerNames, repository)) })
 	}
 	t.del(nameKey(nil, rangeQuota, name))
@@ -98,6 +98,20 @@ func (t *txn) dropTombstones(project string) (more bool) {
 		t.del(key)
 	}
 	return len(keys) == maxStep
+}
+
+// dropInheritedTags is like dropTombstones, for the tags of renamed repositories. Below version 12, they outlive the project.
+func (t *txn) dropInheritedTags(project string) (more bool) {
+	if !t.tracksRenames() {
+		return false
+	}
+	deleted := 0
+	t.scan(keysUnder(rangeInheritedTag, project), nil, func(k, _ []byte) bool {
+		t.buf.del(k)
+		deleted++
+		return deleted < maxStep
+	})
+	return deleted == maxStep
 }
 
 // dropProjectFreezes keeps the freezes of the repository that is named like the project, which is in the same row.

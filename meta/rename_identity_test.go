@@ -114,6 +114,21 @@ func TestLaterRulesOfTheFormerProjectDoNotLockARenamedRepository(t *testing.T) {
 	s.accept("put repo=b/new digest=@o tags=v1,v2")
 }
 
+func TestDeletingAProjectDeletesItsInheritedTags(t *testing.T) {
+	for version, want := range map[int]int{version11: 1, version12: 0} {
+		s := smallRepository(t, version)
+		s.accept(`protect name=releases repos=a/** tags=v* move=nobody`)
+		s.renameTo("b/new")
+		s.accept(`delete-repo repo=b/new limit=100`)
+		s.clock += 201 * hour
+		s.accept(`tidy
+			delete_project {project: "b"}`)
+		if left := rowsOf(s.view(), rangeInheritedTag); len(left) != want {
+			t.Errorf("version %d keeps %v, expected %d rows", version, left, want)
+		}
+	}
+}
+
 func TestUpgradeCompletesEarlierRenames(t *testing.T) {
 	for want, findings := range map[string]int{"b/new": 1, "a/old": 2} {
 		s := smallRepository(t, version11)

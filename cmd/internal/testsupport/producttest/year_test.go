@@ -140,9 +140,6 @@ func checkGrowth(t *testing.T, samples []sizes, documented map[string]documented
 		if !filled && !slices.Contains(emptyRanges, name) {
 			t.Errorf("%q was always empty: fill it with a command in testdata/year", name)
 		}
-		if filled && slices.Contains(emptyRanges, name) {
-			t.Logf("%q is in emptyRanges, but had rows", name)
-		}
 		added, before := increase(samples, name, teams)
 		if added != (meta.RangeSize{}) {
 			t.Logf("%q changes from %+v by %+v in %d days", name, before, added, windowDays)
@@ -165,7 +162,7 @@ func checkGrowth(t *testing.T, samples []sizes, documented map[string]documented
 	}
 }
 
-// emptyRanges have no rows at the end of any round.
+// emptyRanges may be empty at the end of every round.
 var emptyRanges = []string{
 	// These have a single row, or rows that the workload deletes within a round.
 	"absent", "activity backfill", "audit retention", "departed", "doomed", "pin", "range 0x27", "range 0x5c", "region stores",
@@ -175,7 +172,7 @@ var emptyRanges = []string{
 	// Only an import fills these.
 	"adopted store", "faulty", "imported credential", "imported credential name", "imported login", "seen", "served", "unverified",
 	// The workload does not use the features of these, so their growth is unchecked.
-	"delegated entry", "inherited tag", "join token", "mirror upload", "package list", "part page", "range 0x39", "range 0x3c", "region copy",
+	"delegated entry", "join token", "mirror upload", "package list", "part page", "range 0x39", "range 0x3c", "region copy",
 	"scrub finding", "superseded piece", "ticket",
 }
 
