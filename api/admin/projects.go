@@ -31,8 +31,6 @@ func newProjectService(c Config) projectService {
 const (
 	visibilityPrivate = "private"
 	visibilityPublic  = "public"
-	// visibilityPartlyPublic results from access rules, and cannot be set.
-	visibilityPartlyPublic = "partly-public"
 )
 
 func parseVisibility(word string) (public bool, err error) {
@@ -254,8 +252,8 @@ func (v callerView) describeProject(p *adminv1.Project, public reviewScope) {
 	}
 	if v.rules().For(policy.Identity{Subject: policy.Anonymous}, nil).Allows(policy.Pull, policy.ProjectPattern(p.GetName())) {
 		p.Visibility = visibilityPublic
-	} else if public.overlaps(patterns) {
-		p.Visibility = visibilityPartlyPublic
+	} else {
+		p.PartlyPublic = public.overlaps(patterns)
 	}
 }
 

@@ -55,7 +55,7 @@ func newProjectList(a *app) *cobra.Command {
 						a.formatTime(r.GetCreated()),
 						a.formatTime(r.GetLastPushed()),
 						fmt.Sprint(r.GetPulls()),
-						orDash(r.GetVisibility()),
+						orDash(describeVisibility(r)),
 						orDash(r.GetDescription()),
 					})
 				}
@@ -65,4 +65,11 @@ func newProjectList(a *app) *cobra.Command {
 	}
 	l.addTo(cmd, sizeSortOrders)
 	return cmd
+}
+
+func describeVisibility(p *adminv1.Project) string {
+	if p.GetPartlyPublic() {
+		return "partly-public"
+	}
+	return p.GetVisibility()
 }

@@ -80,7 +80,7 @@ func (a *app) writeProject(w io.Writer, p *adminv1.Project) {
 	line := func(label, value string) { verb.Say(w, "%-14s%s", label+":", value) }
 	line("project", p.GetName())
 	line("description", orDash(p.GetDescription()))
-	line("visibility", p.GetVisibility())
+	line("visibility", describeVisibility(p))
 	if p.GetPersonalOf() != "" {
 		line("personal", p.GetPersonalOf())
 	}
