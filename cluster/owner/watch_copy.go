@@ -28,7 +28,7 @@ func (w *Watch) checkCopy(ctx context.Context, local Sight, layers []Layer) (res
 	listCtx, cancel := context.WithTimeout(ctx, firstCheckTimeout-followTimeout)
 	defer cancel()
 	original, index, err := w.cluster.LastWrite(listCtx)
-	if err != nil && w.Problem() == "" {
+	if err != nil && w.Problem() == "" && time.Since(w.began) >= peerGracePeriod {
 		return result, nil // Pulls must not depend on a listing. The next check repeats it.
 	}
 	if original != "" && original != local.store {

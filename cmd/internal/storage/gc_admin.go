@@ -155,6 +155,11 @@ func (g *Collector) Adopt(
 		}
 	}
 	if identity := g.owner.storeIdentity; identity != nil && identity.Alone() { // A copy of the store has the cluster's marker.
+		isFollower := g.member.node.LeaderID() != g.member.node.ID()
+		if isFollower && refill && adoption.Needless { // Only the leader's next head makes the other nodes accept the copy.
+			return nil, meta.Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_STORE,
+				"take ownership: the store is a copy: run this command on the leader, which `pontoon status` shows")
+		}
 		adoption.Needless, adoption.Search = false, true
 	}
 	out := &adminv1.Adoption{Needless: adoption.Needless, Search: adoption.Search && !refill, Refill: refill}
