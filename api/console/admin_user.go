@@ -135,7 +135,7 @@ func (c *Console) userHandOver(v *visit, at place) (*page, error) {
 		title:   v.text("offboard.hand_over.title", name),
 		intro:   paragraph(tr("offboard.hand_over.help")),
 		request: &adminv1.OffboardRequest{Subject: policy.KindUser + name},
-		form:    &inputForm{ID: "hand-over", Key: "frame.button.save", Cancel: back},
+		form:    &inputForm{ID: "hand-over", Key: "frame.button.save", Danger: true, Cancel: back},
 		done:    func(warnings []string) error { return v.doneWith(back, warnings, "admin.saved", name) },
 	})
 }
