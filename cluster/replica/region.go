@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"github.com/pontoon-registry/pontoon/blobs/cache"
-	"github.com/pontoon-registry/pontoon/blobs/paced"
 	"github.com/pontoon-registry/pontoon/meta"
 	"github.com/pontoon-registry/pontoon/meta/health"
 	clusterv1 "github.com/pontoon-registry/pontoon/proto/pontoon/cluster/v1"
@@ -45,7 +44,9 @@ type RegionsConfig struct {
 	Cache func() *cache.Cache
 	// BytesPerSecond limits the rate at which this node copies the layers of a fill or repair. 0 means no limit.
 	BytesPerSecond int64
-	Log            *slog.Logger
+	// Bandwidth replaces BytesPerSecond for the copies to some regions. It may be nil.
+	Bandwidth map[string]int64
+	Log       *slog.Logger
 }
 
 // RegionPeers connects to the cluster's nodes. It must be safe for concurrent use.
@@ -62,9 +63,7 @@ type RegionPeers interface {
 type Regions struct {
 	cfg RegionsConfig
 	// watched has an entry for each configured store, and is never modified.
-	watched map[string]*watchedStore
-	// limited has the configured rate limit.
-	limited   *paced.Reader
+	watched   map[string]*watchedStore
 	downloads downloads
 	kept      keptLayers
 	// leads is true while Lead runs.
@@ -78,11 +77,10 @@ func NewRegions(c RegionsConfig) *Regions {
 	r := &Regions{
 		cfg:       c,
 		watched:   map[string]*watchedStore{},
-		limited:   paced.NewReader(c.BytesPerSecond),
 		downloads: downloads{byKey: map[downloadID]*download{}, starts: make(chan *download, maxDownloads)},
 	}
 	for region, store := range c.Stores {
-		r.watched[region] = newWatchedStore(store)
+		r.watched[region] = newWatchedStore(store, cmp.Or(c.Bandwidth[region], c.BytesPerSecond))
 	}
 	return r
 }
@@ -149,6 +147,16 @@ func (r *Regions) Stores(ctx context.Context) (stores []RegionStore) {
 		}
 	}
 	return stores
+}
+
+// usableStore returns the store of a row, if this node can read it and it was not declared lost.
+func (r *Regions) usableStore(ctx context.Context, row *metav1.RegionStore) (_ RegionStore, ok bool) {
+	for _, s := range r.Stores(ctx) {
+		if s.ID == row.GetId() {
+			return s, s.Err == nil && !row.GetLost()
+		}
+	}
+	return RegionStore{}, false
 }
 
 // Targets returns the Stores whose state allows uploads. Those with a WriteErr come last.

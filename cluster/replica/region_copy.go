@@ -91,7 +91,7 @@ func (r *Regions) destination(ctx context.Context, region string) (_ RegionStore
 func (q regionQueue) copyLayer(ctx context.Context, l queuedLayer) error {
 	reader := unlimited
 	if q.backlog {
-		reader = q.limited
+		reader = q.watched[q.region].limited
 	}
 	for {
 		response, err := q.serveFetch(ctx, q.region, &clusterv1.FetchRequest{Key: l.GetKey()}, reader)

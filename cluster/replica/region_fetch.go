@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"strings"
 	"time"
 
 	"github.com/pontoon-registry/pontoon/blobs"
@@ -24,6 +25,9 @@ const (
 	// followTimeout is how long a reader waits for its next bytes from a download, before it reads from another region itself. It
 	// is below the 30 s after which containerd gives up.
 	followTimeout = 20 * time.Second
+	// relaySeparator follows the target region in the key of a FetchRequest, if that is not the region of the called node. No key contains
+	// it, so a node of an earlier release rejects the request, instead of reporting its own region's copy.
+	relaySeparator = " "
 )
 
 var errNotLive = errors.New("the layer has been deleted, replaced or lost")
@@ -37,6 +41,9 @@ type copyService struct {
 }
 
 func (s copyService) Fetch(ctx context.Context, req *clusterv1.FetchRequest) (*clusterv1.FetchResponse, error) {
+	if region, key, relayed := strings.Cut(req.GetKey(), relaySeparator); relayed {
+		return s.r.serveFetch(ctx, region, &clusterv1.FetchRequest{Key: key, Index: req.GetIndex()}, unlimited)
+	}
 	return s.r.serveFetch(ctx, s.r.cfg.Home, req, unlimited)
 }
 
@@ -142,6 +149,23 @@ func (r *Regions) Fetch(ctx context.Context, region string, layer paced.Layer) e
 	l.Layer = layer
 	_, err = r.newFetcher(region, l).next(ctx, nil)
 	return storeError(region, err)
+}
+
+// relay has a node of another region copy a layer to the home store, because this node reaches no store that has it. It waits up to
+// followTimeout, and the copy then continues.
+func (r *Regions) relay(ctx context.Context, l regionLayer) error {
+	ctx, cancel := context.WithTimeout(ctx, followTimeout)
+	defer cancel()
+	f := &fetcher{r: r, region: r.cfg.Home, layer: l}
+	f.layer.Key = r.cfg.Home + relaySeparator + l.Key
+	for _, s := range l.holders {
+		if nodes, _ := r.cfg.Peers.Nodes(s.Region); len(nodes) > 0 {
+			f.nodes = append(f.nodes, rankNodes(nodes, l.Key)[0])
+		}
+	}
+	f.nodes = rankNodes(f.nodes, l.Key)
+	_, err := f.next(ctx, nil)
+	return err
 }
 
 // followingStream reads a range from the region's download of a layer, and from the home store once that has the layer.

@@ -171,3 +171,47 @@ func (r *Regions) checkDistinct(ctx context.Context, region string) error {
 	}
 	return nil
 }
+
+// markForOperator repeats mark if the leader's job has written one of the two markers first.
+func (r *Regions) markForOperator(ctx context.Context, region string) (id string, err error) {
+	const attempts = 3
+	for range attempts {
+		id, err = r.mark(ctx, region, true)
+		if meta.KindOf(err) != metav1.Kind_KIND_CONFLICT && !errors.Is(err, blobs.ErrExists) && !errors.Is(err, blobs.ErrChanged) {
+			break
+		}
+	}
+	return id, err
+}
+
+// RecognizesHome reports whether this node's store is that of its region, without its ownership marker. If the region marker is
+// missing too, a sample of the recorded copies decides.
+func (r *Regions) RecognizesHome(ctx context.Context) (bool, error) {
+	system, stores, err := r.currentStores(ctx)
+	row, store := stores.Named(r.cfg.Home), r.watched[r.cfg.Home]
+	if err != nil || isUnclaimed(row) {
+		return false, err
+	}
+	found := store.probe(ctx)
+	if m := found.marker; found.err != nil || m != (regionMarker{}) {
+		return m.Cluster == system.GetClusterId() && m.Region == r.cfg.Home && m.checkID(row) == nil, found.err
+	}
+	sample, err := owner.Layers(ctx, r.cfg.Ledger, r.cfg.StoreName)
+	sample = slices.DeleteFunc(sample, func(l owner.Layer) bool {
+		located, err := r.locate(ctx, meta.Read{Local: true}, l.Key())
+		return err == nil && !located.isIn(r.cfg.Home)
+	})
+	if err != nil || len(sample) == 0 {
+		return false, err
+	}
+	return owner.HasLayers(ctx, store.Blobs, sample)
+}
+
+// MarkHome writes a missing region marker to a store that RecognizesHome accepts. The cluster must own the store.
+func (r *Regions) MarkHome(ctx context.Context) error {
+	recognized, err := r.RecognizesHome(ctx)
+	if recognized {
+		_, err = r.mark(ctx, r.cfg.Home, false)
+	}
+	return err
+}

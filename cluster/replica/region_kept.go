@@ -180,12 +180,13 @@ func (r *Regions) spreadKept(ctx context.Context, stores []RegionStore, l paced.
 // copyKept reads a layer twice. The first read computes the digest with which the second detects damage in transit.
 func (r *Regions) copyKept(ctx context.Context, to, from RegionStore, l paced.Layer) error {
 	l.Digest = digest.FromBytes(nil).String()
-	err := r.limited.Verify(ctx, from.Blobs, l)
+	reader := r.watched[to.Region].limited
+	err := reader.Verify(ctx, from.Blobs, l)
 	if mismatch := new(paced.MismatchError); errors.As(err, &mismatch) {
 		l.Digest, err = mismatch.Computed, nil
 	}
 	if err == nil {
-		err = r.limited.CopyKey(ctx, to.Keys, from.Blobs, l)
+		err = reader.CopyKey(ctx, to.Keys, from.Blobs, l)
 	}
 	if err != nil {
 		return fmt.Errorf("copy %s from region %s to %s: %w", l.Key, from.Region, to.Region, err)

@@ -50,7 +50,7 @@ func (r *Regions) Prepare(ctx context.Context, region string) (*metav1.Command, 
 	}
 	command := r.change(region, row.GetId(), metav1.RegionStoreStep_REGION_STORE_STEP_ADD)
 	if err == nil && isUnclaimed(row) {
-		command.GetChangeRegionStore().MarkerId, err = r.mark(ctx, region, true)
+		command.GetChangeRegionStore().MarkerId, err = r.markForOperator(ctx, region)
 	}
 	if err != nil {
 		return nil, err
@@ -208,7 +208,10 @@ func (r *Regions) scan(ctx context.Context, selects func(context.Context, *metav
 		advanced := false
 		for _, row := range rows {
 			selected, err := selects(ctx, row)
-			if selected {
+			if selected && len(row.GetScannedThrough()) == 0 {
+				err = r.recoverLostLayers(ctx, row)
+			}
+			if selected && err == nil {
 				advanced = true
 				err = r.propose(ctx, r.change(row.GetRegion(), 0, metav1.RegionStoreStep_REGION_STORE_STEP_SCAN))
 			}
@@ -231,6 +234,8 @@ type removalCheck struct {
 	// listed is the time of the last listing, and removal the log index of the newest removal that it covers.
 	listed  time.Time
 	removal uint64
+	// verified is the log index of the newest removal for which the only remaining store was read.
+	verified uint64
 	// damaged has an entry for each region whose layers that listing has read.
 	damaged map[string]bool
 	// withoutCopies has the results of hasNoCopies, by the log index of the removal.
@@ -259,16 +264,22 @@ func (c *removalCheck) mayAdvance(ctx context.Context, row *metav1.RegionStore) 
 			newDamage = newDamage || !c.damaged[s.Region]
 		}
 	}
-	if !newDamage && started <= c.removal && time.Since(c.listed) < listingMaxAge {
+	_, canRepair := c.usableStore(ctx, row)
+	verifyAll := canRepair && len(c.Targets(ctx)) == 1 && started > c.verified // No second copy will remain.
+	if !newDamage && !verifyAll && started <= c.removal && time.Since(c.listed) < listingMaxAge {
 		return true, nil
 	}
 	for _, s := range c.Targets(ctx) {
 		if s.Err != nil {
 			return false, storeError(s.Region, s.Err)
 		}
-		if _, err := c.dropMissingCopies(ctx, s, Listing{Reader: c.limited, Damaged: damaged[s.Region]}); err != nil {
+		listing := Listing{Reader: c.watched[s.Region].limited, Damaged: verifyAll || damaged[s.Region]}
+		if _, err := c.dropMissingCopies(ctx, s, listing); err != nil {
 			return false, err
 		}
+	}
+	if verifyAll {
+		c.verified = started
 	}
 	c.listed, c.removal, c.damaged = time.Now(), max(c.removal, started), damaged
 	return false, nil // The listing may have taken long, so the next call checks the other conditions again.

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/pontoon-registry/pontoon/blobs"
+	"github.com/pontoon-registry/pontoon/blobs/paced"
 	"github.com/pontoon-registry/pontoon/cluster/pace"
 	"github.com/pontoon-registry/pontoon/meta"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
@@ -49,6 +50,8 @@ type regionMarker struct {
 type watchedStore struct {
 	Store
 	last atomic.Pointer[probeResult]
+	// limited has the rate limit for the background work on this store.
+	limited *paced.Reader
 	// suspects holds the layers whose reads have indicated damage, until they are checked.
 	suspects damagedKeys
 	target   targetChecker
@@ -70,8 +73,8 @@ type probeResult struct {
 	responding context.Context
 }
 
-func newWatchedStore(s Store) *watchedStore {
-	w := &watchedStore{Store: s}
+func newWatchedStore(s Store, bytesPerSecond int64) *watchedStore {
+	w := &watchedStore{Store: s, limited: paced.NewReader(bytesPerSecond)}
 	w.last.Store(&probeResult{err: errNotProbed, responding: context.Background()})
 	w.writeErr.Store(new(error))
 	return w

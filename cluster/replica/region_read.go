@@ -176,6 +176,12 @@ func (s regionSource) Open(ctx context.Context, key string, offset, length int64
 	if err != nil && awaited && length == l.Size { // The region may have been cut off before it recorded its copy.
 		in, err = openVerified(ctx, s.Store, l.Layer, offset, length)
 	}
+	if err != nil && awaited && len(copies.stores) == 0 {
+		err = s.r.relay(ctx, l)
+		if err == nil {
+			in, err = s.Store.Open(ctx, key, offset, length)
+		}
+	}
 	if err != nil {
 		return nil, l.explain(err)
 	}

@@ -5,9 +5,12 @@ import (
 	"context"
 	"slices"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/pontoon-registry/pontoon/blobs"
 	"github.com/pontoon-registry/pontoon/blobs/paced"
 	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/health"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
@@ -98,4 +101,37 @@ func (r *Regions) dropCopies(ctx context.Context, id uint64, layers ...paced.Lay
 		note.Damaged = append(note.Damaged, copyOf(l)...)
 	}
 	return r.note(ctx, note)
+}
+
+// recoverLostLayers records a store's intact copies of the layers that have no recorded copy. A store that was declared lost may
+// return with them, and the scan of a fill or removal considers only recorded copies.
+func (r *Regions) recoverLostLayers(ctx context.Context, row *metav1.RegionStore) error {
+	s, usable := r.usableStore(ctx, row)
+	if !usable {
+		return nil
+	}
+	checks, ctx := errgroup.WithContext(ctx)
+	checks.SetLimit(concurrentStats)
+	err := ListCopies(ctx, r.cfg.Ledger, r.cfg.StoreName, nil, func(page []ListedLayer) error {
+		for _, l := range page {
+			if l.Lost || len(l.Regions) == 0 {
+				checks.Go(func() error { return r.recordIfIntact(ctx, s, l.Layer) })
+			}
+		}
+		health.Progress(ctx)
+		return nil
+	})
+	return storeError(s.Region, cmp.Or(checks.Wait(), err))
+}
+
+func (r *Regions) recordIfIntact(ctx context.Context, s RegionStore, l paced.Layer) error {
+	health.Progress(ctx)
+	fault, err := r.watched[s.Region].limited.Check(ctx, s.Blobs, l)
+	if blobs.IsUnreadable(err) {
+		return nil
+	}
+	if err != nil || fault != paced.Intact {
+		return err
+	}
+	return r.note(ctx, &metav1.NoteRegionCopies{Store: s.ID, Copied: copyOf(l)})
 }

@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"strings"
@@ -97,6 +98,7 @@ func TestACutOffRegionFailsAtOnceAndCatchesUp(t *testing.T) {
 		c.addAll()
 		c.regions["eu"].silent.Store(true)
 		c.regions["us"].silent.Store(true)
+		c.regions["ap"].silent.Store(true)
 		time.Sleep(untilCopied)
 		l, began := c.pushTo(10, "eu", "us"), time.Now()
 		check(t, c.pull("ap1", old, 0, old.Size))
@@ -348,6 +350,97 @@ func TestAStoreThatCannotBeWrittenIsTheLastTarget(t *testing.T) {
 			if first := c.nodes["eu1"].Targets(t.Context())[0]; first.Region != "eu" {
 				t.Errorf("%s: after the repair, the first target is %s", name, first.Region)
 			}
+		}
+	})
+}
+
+func TestARegionThatReachesOnlyItsOwnStoreGetsLayersFromOtherNodes(t *testing.T) {
+	withRegions(t, testTransit, "eu1 us1 ap1", func(t *testing.T, c *testRegions) {
+		c.addAll()
+		c.regions["eu"].silent.Store(true)
+		c.regions["us"].silent.Store(true)
+		time.Sleep(untilCopied)
+		for _, offset := range []int64{0, 5} {
+			l := c.pushTo(1<<20, "eu", "us")
+			check(t, c.pull("ap1", l, offset, l.Size-offset))
+			c.expectIn("ap", l)
+		}
+	})
+}
+
+func TestTheLostLayersOfAReturningStoreAreRecovered(t *testing.T) {
+	withRegions(t, testTransit, "eu1", func(t *testing.T, c *testRegions) {
+		c.addAll()
+		us := c.regions["us"]
+		us.silent.Store(true)
+		time.Sleep(untilCopied)
+		intact, damaged := c.pushTo(10, "us"), c.pushTo(10, "us")
+		c.damage(us.testStore, damaged)
+		c.must(`change_region_store {region: "us" step: REGION_STORE_STEP_LOSE}`)
+		us.silent.Store(false)
+		time.Sleep(untilCopied)
+		c.addAll()
+		c.expectIn("eu us ap", intact)
+		if !c.isLost(damaged) {
+			t.Fatal("a damaged copy was recorded")
+		}
+		c.write(us.Store, damaged.Key, damaged.content)
+		c.must(`change_region_store {region: "us" step: REGION_STORE_STEP_REMOVE}`)
+		time.Sleep(time.Minute)
+		c.expectIn("eu ap", damaged)
+	})
+}
+
+func TestARemovalReadsTheOnlyRemainingStore(t *testing.T) {
+	withRegions(t, testTransit, "eu1", func(t *testing.T, c *testRegions) {
+		l := c.push(10)
+		c.addAll()
+		c.damage(c.primary, l)
+		for _, region := range []string{"ap", "us"} {
+			c.must(`change_region_store {region: %q step: REGION_STORE_STEP_REMOVE}`, region)
+			time.Sleep(time.Minute)
+		}
+		c.expectIn("eu", l)
+		if len(c.stores().GetStores()) != 1 {
+			t.Errorf("the stores are not removed: %v", c.stores())
+		}
+	})
+}
+
+func TestAddingARegionSucceedsIfTheLeaderWritesTheMarkersFirst(t *testing.T) {
+	withRegions(t, testTransit, "eu1", func(t *testing.T, c *testRegions) {
+		c.addAll()
+		c.stops["eu1"]()
+		c.regions["us"].empty(t)
+		c.must(`change_region_store {region: "us" step: REGION_STORE_STEP_LOSE}`)
+		cfg := c.nodes["eu1"].cfg
+		cfg.Claim = func(ctx context.Context, region string) error {
+			_, err := c.nodes["eu1"].mark(ctx, region, false)
+			return err
+		}
+		_, err := NewRegions(cfg).Prepare(t.Context(), "us")
+		check(t, err)
+	})
+}
+
+func TestAFillHasTheBandwidthOfItsTarget(t *testing.T) {
+	withRegions(t, testTransit, "eu1", func(t *testing.T, c *testRegions) {
+		c.stops["eu1"]()
+		cfg := c.nodes["eu1"].cfg
+		cfg.Bandwidth = map[string]int64{"us": 32 << 10}
+		node := NewRegions(cfg)
+		ctx, cancel := context.WithCancel(t.Context())
+		var jobs sync.WaitGroup
+		defer jobs.Wait()
+		defer cancel()
+		jobs.Go(func() { node.Run(ctx) })
+		jobs.Go(func() { node.Lead(ctx) })
+		l := c.push(4 << 20)
+		c.addAll()
+		time.Sleep(untilCopied)
+		c.expectIn("ap", l)
+		if c.regions["us"].has(l.Layer) {
+			t.Error("the fill has exceeded its bandwidth")
 		}
 	})
 }

@@ -228,6 +228,9 @@ func (g *Collector) takeOwnership(ctx context.Context, adoption owner.Adoption, 
 // request for a new store when no other node has the old one. In that case it sets req.AcceptMissing and creates the
 // storage directory if it is missing. A dry run creates nothing, and reports a missing directory in dirMissing.
 func (g *Collector) prepareTakeOwnership(ctx context.Context, req *adminv1.AdoptStoreRequest) (dirMissing bool, err error) {
+	if recognized, err := g.member.lacksOnlyMarkers(ctx); recognized || err != nil {
+		return false, err
+	}
 	err = g.owner.requireClusterStore(ctx, "take ownership")
 	if !req.GetNewStore() || meta.KindOf(err) != metav1.Kind_KIND_PRECONDITION || !g.owner.storeIdentity.Alone() {
 		return false, err

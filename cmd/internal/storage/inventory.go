@@ -102,18 +102,54 @@ func (in *Inventory) OnlyInRegion(ctx context.Context, region string, visit func
 		}
 		return visit(d, l.Size)
 	})
-	if own, _ := in.cfg.Region(region); own.Storage.IsBucket() && in.CanReadRegion(ctx, region) {
-		if sharing, err := in.regionSharesStorage(ctx, region); err != nil {
-			warnings = append(warnings, "the store of another region may be in the same bucket: "+err.Error())
-		} else if sharing == verification.Shared {
-			warnings = append(warnings, "the store of another region is in the same bucket: do NOT delete the bucket")
-		}
-	}
+	warnings = slices.Concat(warnings, in.neededByRegions(ctx, region), in.neededByPredecessors(ctx, region))
 	if err != nil || in.member.Regions == nil {
 		return warnings, err
 	}
 	more, err := in.neededByBackups(ctx, region, visit)
 	return append(warnings, more...), err
+}
+
+// neededByRegions returns warnings if deleting a region's bucket or directory would affect the store of another region.
+func (in *Inventory) neededByRegions(ctx context.Context, region string) (warnings []string) {
+	others := in.otherRegions(ctx, region)
+	for _, other := range others {
+		if marker := other.Storage.Marker; marker != nil && in.regionContains(ctx, region, *marker, "") {
+			warnings = append(warnings, "the markers of region "+other.Name+" may be in this store: "+
+				"do NOT delete it until storage.marker has moved")
+		}
+	}
+	own, _ := in.cfg.Region(region)
+	if !own.Storage.IsBucket() || !in.CanReadRegion(ctx, region) {
+		return warnings
+	}
+	own.Storage.Marker = nil // It is not deleted with the bucket.
+	if p, err := in.placeRegion(ctx, own.Storage, others); p.WithOtherStore == verification.Shared {
+		warnings = append(warnings, "the store of another region is in the same bucket: do NOT delete the bucket")
+	} else if err != nil {
+		warnings = append(warnings, "the store of another region may be in the same bucket: "+err.Error())
+	}
+	return warnings
+}
+
+// neededByPredecessors returns warnings for the backups from before a restore. Neither they nor the layers that only they need are
+// copied between regions.
+func (in *Inventory) neededByPredecessors(ctx context.Context, region string) (warnings []string) {
+	if !in.CanReadRegion(ctx, region) {
+		return nil
+	}
+	archive := in.member.Backups.Archive
+	if archive == nil || BackupsFollowLayers(in.cfg) {
+		archive = in.member.Stores.Regional[region].Archive
+	}
+	system, _ := in.member.node.System() // Health checks report an unreadable state.
+	for _, old := range meta.RestoreSources(system) {
+		if mayHaveObjects(ctx, archive, backup.Prefix+old.GetClusterId()+"/") {
+			warnings = append(warnings, fmt.Sprintf("the backups of cluster %s, from before a restore, may need this store: "+
+				"they are not copied, so do NOT delete it while you need them", old.GetClusterId()))
+		}
+	}
+	return warnings
 }
 
 // neededByBackups is the part of OnlyInRegion for the layers that no image uses any more.
@@ -233,7 +269,11 @@ func mayHaveBackups(ctx context.Context, location config.StorageConfig) bool {
 		return true
 	}
 	defer func() { _ = b.Close() }() // Nothing was written.
-	for range b.Archive.List(ctx, backup.Prefix, "") {
+	return mayHaveObjects(ctx, b.Archive, backup.Prefix)
+}
+
+func mayHaveObjects(ctx context.Context, archive blobs.Archive, prefix string) bool {
+	for range archive.List(ctx, prefix, "") {
 		return true // an object or an error
 	}
 	return false

@@ -107,15 +107,9 @@ func (in *Inventory) placeReplica(ctx context.Context, own, primary config.Stora
 
 // InspectRegion implements Site.Inspect for a regional store.
 func (in *Inventory) InspectRegion(ctx context.Context, region string) (p verification.Placement, err error) {
-	p.WithOtherStore, err = in.regionSharesStorage(ctx, region)
-	p.RulesUnread = in.comparisonFailed(ctx, err)
 	own, _ := in.cfg.Region(region)
-	for _, s := range in.member.RegionalStores(ctx) {
-		other, configured := in.cfg.Region(s.Region)
-		if configured && s.Region != region && in.mayShareSite(own.Storage, other.Storage) {
-			p.MayShareSite = true
-		}
-	}
+	p, err = in.placeRegion(ctx, own.Storage, in.otherRegions(ctx, region))
+	p.RulesUnread = in.comparisonFailed(ctx, err)
 	return in.checkStoreRules(ctx, in.member.Stores.Regional[region], p)
 }
 
@@ -132,21 +126,26 @@ func (in *Inventory) comparisonFailed(ctx context.Context, err error) bool {
 	return err != nil
 }
 
-// regionSharesStorage returns whether a region's store is in the bucket or file system of another.
-func (in *Inventory) regionSharesStorage(ctx context.Context, region string) (worst verification.Sharing, _ error) {
-	own, _ := in.cfg.Region(region)
+// otherRegions returns the settings of the cluster's stores, except that of one region.
+func (in *Inventory) otherRegions(ctx context.Context, region string) (others []config.RegionConfig) {
 	for _, s := range in.member.RegionalStores(ctx) {
-		other, configured := in.cfg.Region(s.Region)
-		if !configured || s.Region == region {
-			continue
-		}
-		sharing, err := in.sharesStorage(ctx, own.Storage, other.Storage)
-		worst = max(worst, sharing)
-		if worst == verification.Shared || err != nil {
-			return worst, err
+		if other, configured := in.cfg.Region(s.Region); configured && s.Region != region {
+			others = append(others, other)
 		}
 	}
-	return worst, nil
+	return others
+}
+
+// placeRegion compares a regional store with the others. Like a replica, it is unusable without its marker location.
+func (in *Inventory) placeRegion(
+	ctx context.Context, own config.StorageConfig, others []config.RegionConfig,
+) (p verification.Placement, err error) {
+	for _, other := range others {
+		pair, pairErr := in.placeReplica(ctx, own, other.Storage)
+		p.WithOtherStore, p.MayShareSite = max(p.WithOtherStore, pair.WithOtherStore), p.MayShareSite || pair.MayShareSite
+		err = errors.Join(err, pairErr)
+	}
+	return p, err
 }
 
 // OnDataDisk returns whether c is on the file system of the data directory.

@@ -136,6 +136,17 @@ func TestAReplicaDependsOnItsMarkerLocation(t *testing.T) {
 	}
 }
 
+func TestARegionDependsOnItsMarkerLocation(t *testing.T) {
+	const login = "region: us-east-1, accesskey: a, secretkey: b, regionendpoint: 'http://127.0.0.1:1'"
+	c := parseConfig(t, "version: 0.1\nstorage: {s3: {bucket: eu, "+login+"}, marker: {s3: {bucket: us, "+login+"}}}")
+	c.Storage.S3.RegionEndpoint = "http://127.0.0.1:2"
+	in := &Inventory{cfg: c.Config}
+	p, err := in.placeRegion(t.Context(), c.Storage, []config.RegionConfig{{Storage: *c.Storage.Marker}})
+	if err != nil || p.WithOtherStore != verification.Shared || !p.MayShareSite {
+		t.Errorf("got %+v, %v", p, err)
+	}
+}
+
 func TestOneEndpointAndHiddenRulesNeedAConfirmation(t *testing.T) {
 	const login = "region: us-east-1, accesskey: a, secretkey: b, regionendpoint: 'http://127.0.0.1:1'"
 	c := parseConfig(t, "version: 0.1\nstorage: {s3: {bucket: main, "+login+"}}\nreplica: {s3: {bucket: far, "+login+"}}")

@@ -250,9 +250,27 @@ func (o *Ownership) checkClaim(ctx context.Context, s *Store, seen owner.MarkSee
 	return err
 }
 
+// lacksOnlyMarkers reports whether this node's regional store has no ownership marker, but is the right store.
+func (m *Member) lacksOnlyMarkers(ctx context.Context) (bool, error) {
+	if len(m.RegionalStores(ctx)) == 0 || m.Stores.Primary().CheckMounted(ctx) != nil {
+		return false, nil
+	}
+	if seen, _ := m.Owner.mark.Look(ctx); !seen.Missing { // requireClusterStore reports an error.
+		return false, nil
+	}
+	recognized, err := m.Regions.RecognizesHome(ctx)
+	if err != nil {
+		return false, meta.Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_STORE, "take ownership: %s", err)
+	}
+	return recognized, nil
+}
+
 // takeOtherStores completes `gc take-ownership`, after this node's store belongs to the cluster.
 func (m *Member) takeOtherStores(ctx context.Context) error {
 	var errs []error
+	if len(m.RegionalStores(ctx)) > 0 {
+		errs = append(errs, m.Regions.MarkHome(ctx))
+	}
 	for _, s := range m.RegionalStores(ctx) {
 		if s.Err != nil { // Garbage collection reports its owner when it returns.
 			continue

@@ -1,6 +1,7 @@
 package storage
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -22,11 +23,12 @@ func (m *Member) openRegions() {
 	if !configured {
 		return
 	}
-	stores := map[string]replica.Store{}
+	stores, bandwidth := map[string]replica.Store{}, map[string]int64{}
 	for region, s := range m.Stores.Regional {
 		adapter := s.forReplica()
 		adapter.Objects = s.markers // Probes must not consume injected faults.
-		stores[region] = adapter
+		settings, _ := m.cfg.Region(region)
+		stores[region], bandwidth[region] = adapter, settings.Bandwidth
 	}
 	probeWrite := func(ctx context.Context, region string) error {
 		system, err := m.node.System()
@@ -34,7 +36,8 @@ func (m *Member) openRegions() {
 			return err
 		}
 		s := m.Stores.Regional[region]
-		if s.markers.StoresProbes() { // Only real writes and the rarer probes of the node's own store then show a problem.
+		defer s.retestUploads(ctx, system.GetEpoch()) // last, because it may use up the timeout
+		if s.markers.StoresProbes() {                 // Only real writes and the rarer probes of the node's own store then show a problem.
 			return s.health.probeError()
 		}
 		return s.probeWrite(ctx, system.GetEpoch())
@@ -51,11 +54,14 @@ func (m *Member) openRegions() {
 		Imported:       m.Inventory.ImportedInRegion,
 		HasBadLayers:   m.Inventory.regionHasBadLayers,
 		ProbeWrite:     probeWrite,
-		RejectedWrite:  func(region string) error { return m.Stores.Regional[region].health.rejectedWrite() },
-		Peers:          regionPeers{m.node},
-		Cache:          func() *cache.Cache { return m.Cache },
-		BytesPerSecond: home.Bandwidth,
-		Log:            m.log,
+		RejectedWrite: func(region string) error {
+			s := m.Stores.Regional[region]
+			return cmp.Or(s.health.rejectedWrite(), s.uploads.problem())
+		},
+		Peers:     regionPeers{m.node},
+		Cache:     func() *cache.Cache { return m.Cache },
+		Bandwidth: bandwidth,
+		Log:       m.log,
 	})
 	if host := m.node.Transport(); host != nil {
 		clusterv1.RegisterRegionCopyServiceServer(host.Registrar(), m.Regions.Service())
@@ -100,7 +106,8 @@ func (m *Member) checkHomeStore(ctx context.Context, marked bool) (decided bool,
 		return true, fmt.Sprintf("the store of region %s was declared lost, and is not refilling yet: see `pontoon region list`", region)
 	case !marked:
 		return true, fmt.Sprintf("the store of region %s lacks the cluster's ownership marker: %s "+
-			"If it was emptied, see `pontoon region declare-lost --help`", region, m.Stores.First.question)
+			"If it was emptied, see `pontoon region declare-lost --help`. If it is intact, run `pontoon gc take-ownership`",
+			region, m.Stores.First.question)
 	}
 	return true, ""
 }

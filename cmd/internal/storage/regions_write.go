@@ -55,6 +55,11 @@ func acceptsLayers(s replica.RegionStore) bool {
 	return meta.Accepts(&metav1.RegionStore{State: s.State})
 }
 
+// rejectsWrites reports whether a store has a worse problem than a failed upload, after which it is still the last resort.
+func rejectsWrites(s replica.RegionStore) bool {
+	return s.WriteErr != nil && !errors.Is(s.WriteErr, errUploadFailed)
+}
+
 // isUsable reports whether a store has passed its last checks. This node's own store also has its ownership marker checked.
 func (m *Member) isUsable(s replica.RegionStore) bool {
 	return s.Err == nil && (s.Region != m.Regions.Home() || m.Identity.Problem() == "")
@@ -136,7 +141,8 @@ func (m *Member) substituteStore(ctx context.Context) (substitute replica.Region
 	}
 	for _, s := range m.Regions.Targets(ctx) {
 		switch {
-		case !m.isUsable(s) || s.WriteErr != nil:
+		case !m.isUsable(s) || rejectsWrites(s):
+		case found && s.WriteErr != nil:
 		case s.Region == m.Regions.Home():
 			return replica.RegionStore{}, false
 		case !found || s.ID < substitute.ID:
@@ -154,7 +160,7 @@ func (m *Member) hasWritableRegion(ctx context.Context) bool {
 	}
 	stores := m.Regions.Stores(ctx)
 	isHome := func(s replica.RegionStore) bool { return s.Region == m.Regions.Home() }
-	isWritable := func(s replica.RegionStore) bool { return s.Writable() && m.isUsable(s) }
+	isWritable := func(s replica.RegionStore) bool { return acceptsLayers(s) && m.isUsable(s) && !rejectsWrites(s) }
 	return len(stores) > 1 && slices.ContainsFunc(stores, isHome) && slices.ContainsFunc(stores, isWritable)
 }
 

@@ -49,6 +49,7 @@ type Store struct {
 	// explain returns advice for an error that affects all requests, such as invalid credentials, and "" for other errors.
 	explain func(error) string
 	health  *storeHealth
+	uploads *uploadHealth
 	// unsuitable explains why a new cluster cannot use this store. It is empty if one can.
 	unsuitable string
 	// inspect returns the bucket settings that are harmful to a registry. For a directory it returns none.
@@ -94,11 +95,12 @@ func openDirectory(ctx context.Context, c config.StorageConfig, o storeOptions) 
 		return nil, err
 	}
 	watch, health := storageMetrics{o.metrics, o.label}, newStoreHealth(fs.Refusal, o.log)
+	uploads := &uploadHealth{}
 	return &Store{
-		stack:     decorate(dir, stackConfig{observer: observers{watch, health}, watcher: watch, maxCalls: maxDirectoryCalls}),
+		stack:     decorate(dir, stackConfig{observer: observers{watch, health, uploads}, watcher: watch, maxCalls: maxDirectoryCalls}),
 		directory: dir, driverObjects: dir, deleteObject: dir.DeleteObject, Keys: dir, Archive: dir.Archive(),
 		Location: "filesystem " + c.Filesystem.RootDirectory, hint: "is its directory mounted?",
-		check: alwaysOK, explain: fs.Refusal, health: health, close: dir.Close,
+		check: alwaysOK, explain: fs.Refusal, health: health, uploads: uploads, close: dir.Close,
 		inspect: func(context.Context, time.Duration) ([]s3.Finding, error) { return nil, nil },
 	}, nil
 }
@@ -112,7 +114,8 @@ func openBucket(ctx context.Context, c config.StorageConfig, o storeOptions) (*S
 	}
 	maxCalls, memory := c.Limits()
 	health := newStoreHealth(b.Refusal, o.log)
-	decorators := stackConfig{observer: observers{watch, health}, watcher: watch, maxCalls: maxCalls, probe: b.Probe}
+	uploads := &uploadHealth{}
+	decorators := stackConfig{observer: observers{watch, health, uploads}, watcher: watch, maxCalls: maxCalls, probe: b.Probe}
 	if !o.noReadAhead {
 		decorators.buffers, decorators.readAhead = b, memory/4 // The rest of the memory is reserved for uploads.
 	}
@@ -120,7 +123,7 @@ func openBucket(ctx context.Context, c config.StorageConfig, o storeOptions) (*S
 		stack:  decorate(b.Driver, decorators),
 		bucket: b, driverObjects: b.Driver, deleteObject: b.DeleteObject, Keys: b, Archive: blobs.RetryArchive(b.Archive, watch),
 		Location: c.Place(), hint: "is its bucket the right one?", unsuitable: settings.Unfit(),
-		check: b.Check, explain: b.Refusal, health: health, close: b.Close, inspect: b.Inspect,
+		check: b.Check, explain: b.Refusal, health: health, uploads: uploads, close: b.Close, inspect: b.Inspect,
 	}, nil
 }
 

@@ -168,7 +168,8 @@ func (j *Job) evaluateRegions(ctx context.Context, f facts, problems *[]string) 
 			filled = true
 			complete = complete || row.GetPending().GetBlobs() == 0
 		}
-		shared := j.placementOf(s).WithOtherStore.loss("region " + s.Region + " shares a bucket or file system with another")
+		const problem = " shares a bucket or file system with another, or its marker does"
+		shared := j.placementOf(s).WithOtherStore.loss("region " + s.Region + problem)
 		separate = worse(separate, shared)
 	}
 	stores = worse(layers, separate)
