@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"strings"
 	"time"
 
 	"github.com/pontoon-registry/pontoon/blobs"
@@ -25,9 +24,6 @@ const (
 	// followTimeout is how long a reader waits for its next bytes from a download, before it reads from another region itself. It
 	// is below the 30 s after which containerd gives up.
 	followTimeout = 20 * time.Second
-	// relaySeparator follows the target region in the key of a FetchRequest, if that is not the region of the called node. No key contains
-	// it, so a node of an earlier release rejects the request, instead of reporting its own region's copy.
-	relaySeparator = " "
 )
 
 var errNotLive = errors.New("the layer has been deleted, replaced or lost")
@@ -41,8 +37,8 @@ type copyService struct {
 }
 
 func (s copyService) Fetch(ctx context.Context, req *clusterv1.FetchRequest) (*clusterv1.FetchResponse, error) {
-	if region, key, relayed := strings.Cut(req.GetKey(), relaySeparator); relayed {
-		return s.r.serveFetch(ctx, region, &clusterv1.FetchRequest{Key: key, Index: req.GetIndex()}, unlimited)
+	if region := req.GetRelayedTo(); region != "" {
+		return s.r.serveFetch(ctx, region, &clusterv1.FetchRequest{Key: req.GetRelayedKey(), Index: req.GetIndex()}, unlimited)
 	}
 	return s.r.serveFetch(ctx, s.r.cfg.Home, req, unlimited)
 }
@@ -105,16 +101,21 @@ type fetcher struct {
 	region string
 	layer  regionLayer
 	nodes  []string
+	// relayed is true if the nodes are in other regions.
+	relayed bool
 }
 
 func (r *Regions) newFetcher(region string, l regionLayer) *fetcher {
 	nodes := rankNodes(r.nodesOf(region), l.Key)
-	return &fetcher{r, region, l, nodes[:min(len(nodes), fetchNodes)]}
+	return &fetcher{r: r, region: region, layer: l, nodes: nodes[:min(len(nodes), fetchNodes)]}
 }
 
 // next repeats a request until the response is not empty. Its errors match only blobs.ErrUnavailable.
 func (f *fetcher) next(ctx context.Context, offset *int64) (*clusterv1.FetchResponse, error) {
 	req := &clusterv1.FetchRequest{Key: f.layer.Key, Index: f.layer.index, Offset: offset}
+	if f.relayed {
+		req = &clusterv1.FetchRequest{RelayedTo: f.region, RelayedKey: f.layer.Key, Index: f.layer.index}
+	}
 	failure := errors.New("the region has no reachable node")
 	for len(f.nodes) > 0 {
 		response, err := f.call(ctx, req)
@@ -156,8 +157,7 @@ func (r *Regions) Fetch(ctx context.Context, region string, layer paced.Layer) e
 func (r *Regions) relay(ctx context.Context, l regionLayer) error {
 	ctx, cancel := context.WithTimeout(ctx, followTimeout)
 	defer cancel()
-	f := &fetcher{r: r, region: r.cfg.Home, layer: l}
-	f.layer.Key = r.cfg.Home + relaySeparator + l.Key
+	f := &fetcher{r: r, region: r.cfg.Home, layer: l, relayed: true}
 	for _, s := range l.holders {
 		if nodes, _ := r.cfg.Peers.Nodes(s.Region); len(nodes) > 0 {
 			f.nodes = append(f.nodes, rankNodes(nodes, l.Key)[0])

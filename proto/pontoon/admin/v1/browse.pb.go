@@ -187,6 +187,8 @@ type Project struct {
 	Description string   `protobuf:"bytes,310,opt,name=description,proto3" json:"description,omitempty"`
 	// public if anybody may pull from the whole project without a login, and otherwise private.
 	Visibility string `protobuf:"bytes,311,opt,name=visibility,proto3" json:"visibility,omitempty"`
+	// True for a private project if an access rule lets anybody pull from a part of it without a login.
+	PartlyPublic bool `protobuf:"varint,313,opt,name=partly_public,json=partlyPublic,proto3" json:"partly_public,omitempty"`
 	// The user whose personal project this is, as user:NAME.
 	PersonalOf string `protobuf:"bytes,312,opt,name=personal_of,json=personalOf,proto3" json:"personal_of,omitempty"`
 	// As in Repository, over the repositories that the caller may list.
@@ -294,6 +296,13 @@ func (x *Project) GetVisibility() string {
 		return x.Visibility
 	}
 	return ""
+}
+
+func (x *Project) GetPartlyPublic() bool {
+	if x != nil {
+		return x.PartlyPublic
+	}
+	return false
 }
 
 func (x *Project) GetPersonalOf() string {
@@ -1232,7 +1241,7 @@ const file_pontoon_admin_v1_browse_proto_rawDesc = "" +
 	"\x14ListProjectsResponse\x125\n" +
 	"\bprojects\x18\x01 \x03(\v2\x19.pontoon.admin.v1.ProjectR\bprojects\x12&\n" +
 	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\x12.\n" +
-	"\x13previous_page_token\x18\x03 \x01(\tR\x11previousPageToken\"\xc4\x03\n" +
+	"\x13previous_page_token\x18\x03 \x01(\tR\x11previousPageToken\"\xea\x03\n" +
 	"\aProject\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x124\n" +
 	"\acreated\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\acreated\x12\"\n" +
@@ -1245,7 +1254,8 @@ const file_pontoon_admin_v1_browse_proto_rawDesc = "" +
 	"\vdescription\x18\xb6\x02 \x01(\tR\vdescription\x12\x1f\n" +
 	"\n" +
 	"visibility\x18\xb7\x02 \x01(\tR\n" +
-	"visibility\x12 \n" +
+	"visibility\x12$\n" +
+	"\rpartly_public\x18\xb9\x02 \x01(\bR\fpartlyPublic\x12 \n" +
 	"\vpersonal_of\x18\xb8\x02 \x01(\tR\n" +
 	"personalOf\x12;\n" +
 	"\vlast_pushed\x18\x14 \x01(\v2\x1a.google.protobuf.TimestampR\n" +

@@ -568,8 +568,8 @@ type ListViolationsResponse struct {
 	Unfinished    bool                   `protobuf:"varint,3,opt,name=unfinished,proto3" json:"unfinished,omitempty"`
 	// See PackageCoverage.
 	Access string `protobuf:"bytes,4,opt,name=access,proto3" json:"access,omitempty"`
-	// The tags under a policy that this page covers, and those among them that are not listed, but whose scan or
-	// verification is missing or outdated. Add them up over all pages.
+	// The tags and untagged images under a policy that this page covers, and those among them that are not listed, but
+	// whose scan or verification is missing or outdated. Add them up over all pages.
 	Covered       int64 `protobuf:"varint,5,opt,name=covered,proto3" json:"covered,omitempty"`
 	Unchecked     int64 `protobuf:"varint,6,opt,name=unchecked,proto3" json:"unchecked,omitempty"`
 	unknownFields protoimpl.UnknownFields

@@ -27,7 +27,11 @@ type FetchRequest struct {
 	// A log index at which the key is live.
 	Index uint64 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`
 	// If set, the caller wants the layer's bytes from this offset on. Otherwise it waits for the record of the copy.
-	Offset        *int64 `protobuf:"varint,3,opt,name=offset,proto3,oneof" json:"offset,omitempty"`
+	Offset *int64 `protobuf:"varint,3,opt,name=offset,proto3,oneof" json:"offset,omitempty"`
+	// If set, the layer relayed_key is copied to this region instead of the node's own. key is then empty, so that a node of an
+	// earlier release rejects the request.
+	RelayedTo     string `protobuf:"bytes,4,opt,name=relayed_to,json=relayedTo,proto3" json:"relayed_to,omitempty"`
+	RelayedKey    string `protobuf:"bytes,5,opt,name=relayed_key,json=relayedKey,proto3" json:"relayed_key,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -81,6 +85,20 @@ func (x *FetchRequest) GetOffset() int64 {
 		return *x.Offset
 	}
 	return 0
+}
+
+func (x *FetchRequest) GetRelayedTo() string {
+	if x != nil {
+		return x.RelayedTo
+	}
+	return ""
+}
+
+func (x *FetchRequest) GetRelayedKey() string {
+	if x != nil {
+		return x.RelayedKey
+	}
+	return ""
 }
 
 type FetchResponse struct {
@@ -141,11 +159,15 @@ var File_pontoon_cluster_v1_region_proto protoreflect.FileDescriptor
 
 const file_pontoon_cluster_v1_region_proto_rawDesc = "" +
 	"\n" +
-	"\x1fpontoon/cluster/v1/region.proto\x12\x12pontoon.cluster.v1\"^\n" +
+	"\x1fpontoon/cluster/v1/region.proto\x12\x12pontoon.cluster.v1\"\x9e\x01\n" +
 	"\fFetchRequest\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12\x1b\n" +
-	"\x06offset\x18\x03 \x01(\x03H\x00R\x06offset\x88\x01\x01B\t\n" +
+	"\x06offset\x18\x03 \x01(\x03H\x00R\x06offset\x88\x01\x01\x12\x1d\n" +
+	"\n" +
+	"relayed_to\x18\x04 \x01(\tR\trelayedTo\x12\x1f\n" +
+	"\vrelayed_key\x18\x05 \x01(\tR\n" +
+	"relayedKeyB\t\n" +
 	"\a_offset\";\n" +
 	"\rFetchResponse\x12\x12\n" +
 	"\x04data\x18\x01 \x01(\fR\x04data\x12\x16\n" +

@@ -52,7 +52,7 @@ type SecurityServiceClient interface {
 	// SearchImages lists images, tagged or not, by their scan results. Each platform of a multi-platform image is listed
 	// separately.
 	SearchImages(context.Context, *v1.SearchImagesRequest) (*v1.SearchImagesResponse, error)
-	// ListViolations lists the tags that violate a signature or vulnerability policy.
+	// ListViolations lists the tags and untagged images that violate a signature or vulnerability policy.
 	ListViolations(context.Context, *v1.ListViolationsRequest) (*v1.ListViolationsResponse, error)
 	// RequestScan queues a scan of an image, a repository or a project, even if the reports are current. It needs push
 	// permission on all of them, and returns before the scan starts.
@@ -151,7 +151,7 @@ type SecurityServiceHandler interface {
 	// SearchImages lists images, tagged or not, by their scan results. Each platform of a multi-platform image is listed
 	// separately.
 	SearchImages(context.Context, *v1.SearchImagesRequest) (*v1.SearchImagesResponse, error)
-	// ListViolations lists the tags that violate a signature or vulnerability policy.
+	// ListViolations lists the tags and untagged images that violate a signature or vulnerability policy.
 	ListViolations(context.Context, *v1.ListViolationsRequest) (*v1.ListViolationsResponse, error)
 	// RequestScan queues a scan of an image, a repository or a project, even if the reports are current. It needs push
 	// permission on all of them, and returns before the scan starts.
