@@ -240,3 +240,11 @@ func TestAnEmptiedRepositoryCanBeRestored(t *testing.T) {
 	f.want("lead", "Restore", tagA+"}", "!refusal")
 	f.wantState("a 1")
 }
+
+func TestErasingDoesNotPromiseThatASelfTagRemains(t *testing.T) {
+	f := newTrashFixture(t)
+	self := strings.Replace(f.push("a").String(), ":", "-", 1)
+	f.put(t, app, "a", nil, "", self)
+	f.want("lead", "RemoveTag", tagA+",'preview':true}", self)
+	f.want("lead", "RemoveTag", tagA+",'forEver':true,'preview':true}", "!remainingTags")
+}

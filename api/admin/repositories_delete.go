@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/pontoon-registry/pontoon/meta"
@@ -142,7 +144,11 @@ func (r *repositoryService) RemoveTag(ctx context.Context, req *adminv1.RemoveTa
 		out.PinnedBy = namesOf(v.rules().Protections(req.GetRepository(), req.GetTag()), func(p *metav1.Protection) bool {
 			return len(p.GetMove()) > 0
 		})
-		out.RemainingTags, err = otherTags(v.View, req.GetRepository(), req.GetTag(), meta.Digest(row.GetDigest()))
+		d := meta.Digest(row.GetDigest())
+		out.RemainingTags, err = otherTags(v.View, req.GetRepository(), req.GetTag(), d)
+		out.RemainingTags = slices.DeleteFunc(out.RemainingTags, func(tag string) bool {
+			return req.GetForEver() && v.isErasedWithImage(req.GetRepository(), tag, d)
+		})
 		return err
 	})
 	if err != nil {
@@ -152,6 +158,14 @@ func (r *repositoryService) RemoveTag(ctx context.Context, req *adminv1.RemoveTa
 		Repository: req.GetRepository(), Tag: req.GetTag(), Condition: condition, ForEver: req.GetForEver(), Seen: req.GetSeen(),
 	}}}
 	return out, r.deleteImage(ctx, c, out.GetTag().GetDigest(), req.GetPreview(), out.GetErasure())
+}
+
+// isErasedWithImage reports whether a tag is an image's unprotected tag sha256-DIGEST, which does not keep the image from version 12 on.
+func (v callerView) isErasedWithImage(repository, tag string, d meta.Digest) bool {
+	if tag != strings.Replace(d.String(), ":", "-", 1) || v.Access().Identities() != nil {
+		return false
+	}
+	return !slices.ContainsFunc(v.rules().Protections(repository, tag), func(p *metav1.Protection) bool { return len(p.GetDelete()) > 0 })
 }
 
 // otherTags returns the tags of a manifest except tag.
