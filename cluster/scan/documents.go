@@ -58,8 +58,8 @@ type document struct {
 // imageName is the last part of a repository's name, with a tag that may be empty.
 type imageName struct{ name, tag string }
 
-// setNames gives the VEX documents the names of the image in their repositories and sources. If any document is trusted, only trusted
-// repositories count, because a pusher could otherwise give the image the name of another product.
+// setNames gives the VEX documents the names of the image in their repositories, sources and aliases. If any document is trusted,
+// only trusted repositories count, because a pusher could otherwise give the image the name of another product.
 func (c *Config) setNames(v *meta.View, found []document) error {
 	names := map[imageName]bool{}
 	for i, d := range found {
@@ -70,11 +70,18 @@ func (c *Config) setNames(v *meta.View, found []document) error {
 				continue
 			}
 			tags, err := v.TagsEver(repository, d.subject)
-			if err != nil {
+			aliases, aliasErr := v.AliasesOf(repository)
+			if err := cmp.Or(err, aliasErr); err != nil {
 				return err
 			}
+			aliases = slices.DeleteFunc(aliases, func(a *metav1.Alias) bool {
+				return isTrusted && !policy.Covers(c.HonourVEX, a.GetName())
+			})
 			for _, tag := range append(tags, "") {
 				names[imageName{path.Base(repository), tag}] = true
+				for _, alias := range aliases {
+					names[imageName{path.Base(alias.GetName()), tag}] = true
+				}
 			}
 		}
 	}

@@ -53,6 +53,20 @@ func TestVEXMustNameTheImage(t *testing.T) {
 	}
 }
 
+func TestVEXMayNameAnAlias(t *testing.T) {
+	withHarness(t, func(w *harness) {
+		w.trustVEX("team/**")
+		d := w.image("team/web", "1.0")
+		w.do(`start_rename {from: "team/web" repository: "team/shop"}`)
+		for range 3 {
+			w.do(`continue_rename {from: "team/web" repository: "team/shop" limit: 300}`)
+		}
+		w.attach("team/shop", d, typeVEX, `{"statements": [{"vulnerability": "CVE-1", "status": "fixed", "products": ["pkg:oci/web"]}]}`)
+		w.wait(soon)
+		w.wantMove("team/shop", d, moveAllowed)
+	})
+}
+
 func TestVEXMatchesTheEpochOfAnRPM(t *testing.T) {
 	for version, want := range map[string]bool{"1:3.0-24": true, "3.0-24": true, "2:3.0-24": false} {
 		c := component{id: "pkg:rpm/redhat/openssl@3.0-24?arch=x86_64&epoch=1"}
