@@ -66,7 +66,9 @@ func TestRetentionByPullsKeepsCopiesUntilOtherImagesArePulled(t *testing.T) {
 		pull("old-1")
 		w.wantEqual(w.lastPulled(2), "build-3 old-1 old-2 old-3")
 		pull("build-3")
-		w.wantEqual(w.lastPulled(2), "build-3 old-1")
+		w.wantEqual(w.lastPulled(2), "build-3 old-1 old-2 old-3") // the pull of a copy displaces no other copy
+		pull("build-2")
+		w.wantEqual(w.lastPulled(2), "build-2 build-3")
 	})
 }
 
