@@ -99,6 +99,7 @@ func runInBubble(t *testing.T, test func(w *testCluster), changes ...func(*testC
 		for _, n := range w.nodes {
 			n.stop()
 		}
+		synctest.Wait() // A handler can still hold a view after its client has returned.
 	}()
 	w.must(w.propose(&metav1.Command{Kind: &metav1.Command_PutRemote{PutRemote: &metav1.PutRemote{Remote: &metav1.Remote{Name: "hub", Url: remotetest.URL}}}}))
 	w.must(w.setProxy(func(*metav1.Proxy) {}))
