@@ -3324,7 +3324,7 @@ paths:
       operationId: SecurityService_ListViolations
       tags: [SecurityService]
       summary: ListViolations
-      description: 'ListViolations lists the tags that violate a signature or vulnerability policy. Permission: any login; results and changes are limited by the caller''s access. Read-only.'
+      description: 'ListViolations lists the tags and untagged images that violate a signature or vulnerability policy. Permission: any login; results and changes are limited by the caller''s access. Read-only.'
       requestBody:
         required: true
         content:
@@ -7410,7 +7410,7 @@ components:
         covered:
           type: string
           format: int64
-          description: The tags under a policy that this page covers, and those among them that are not listed, but whose scan or verification is missing or outdated. Add them up over all pages.
+          description: The tags and untagged images under a policy that this page covers, and those among them that are not listed, but whose scan or verification is missing or outdated. Add them up over all pages.
         nextPageToken:
           type: string
         tags:
@@ -8789,6 +8789,9 @@ components:
           format: int64
         name:
           type: string
+        partlyPublic:
+          type: boolean
+          description: True for a private project if an access rule lets anybody pull from a part of it without a login.
         personalOf:
           type: string
           description: The user whose personal project this is, as user:NAME.
