@@ -2,10 +2,10 @@ package docs
 
 import (
 	"fmt"
+	"os/exec"
 	"strings"
 	"testing"
 
-	"github.com/pontoon-registry/pontoon/chaos/internal/clienttools"
 	"github.com/pontoon-registry/pontoon/chaos/internal/docpage"
 	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
 	"github.com/pontoon-registry/pontoon/chaos/internal/promtest"
@@ -13,9 +13,15 @@ import (
 
 func TestTheAlertsPassTheirUnitTests(t *testing.T) {
 	t.Parallel()
-	harness.Must(t, harness.RunCommand(harness.RequireProgram(t, "promtool"), "check", "rules", "--lint-fatal", promtest.RulesDir+"/alerts.yml"))
-	_, err := clienttools.NewProgram(t, "promtool").Run(t.Context(), "test", "rules", promtest.RulesDir+"/alerts_test.yml") // takes 10 s of CPU
-	harness.Must(t, err)
+	promtool := harness.RequireProgram(t, "promtool")
+	harness.Must(t, harness.RunCommand(promtool, "check", "rules", "--lint-fatal", promtest.RulesDir+"/alerts.yml"))
+	// promtool evaluates every rule for 30 simulated hours, and waits for nothing. Its duration depends only on its share
+	// of the CPU, so the timeout of go test is its only limit.
+	cmd := exec.CommandContext(t.Context(), promtool, "test", "rules", promtest.RulesDir+"/alerts_test.yml")
+	cmd.Env = append(cmd.Environ(), "GOGC=1000")
+	if out, err := cmd.CombinedOutput(); err != nil {
+		t.Fatalf("%s: %v\n%s", cmd, err, out)
+	}
 	cases := docpage.Read(t, promtest.RulesDir+"/alerts_test.yml").Text
 	for _, r := range promtest.ShippedAlerts(t) {
 		if !strings.Contains(cases, fmt.Sprintf("alertname=%q, severity=%q", r.Alert, r.Labels["severity"])) {
