@@ -210,11 +210,17 @@ mod-check:
 
 # Each item of SOAK and NIGHTLY is the arguments of one call of make, and one job of .github/workflows/nightly.yml.
 PARTS   = $(sort $(shell find chaos/soak -name '*_test.go' -exec dirname {} +))
-SOAK    = $(foreach part,$(PARTS),'soak PART=$(part)') 'product DURATION=1h' browser test-full race
+# HALF only distinguishes the two jobs; each run picks new seeds.
+SOAK    = $(foreach part,$(PARTS),'soak PART=$(part)') $(foreach half,1 2,'product DURATION=30m HALF=$(half)') browser test-full race
 NIGHTLY = $(SOAK) conformance docker containerd chaos 'chaos REGIONS=3 DURATION=30m' chaos-exhibits 'mistakes PAIRS=alone' dialects traces sim fuzz year
 
 nightly-jobs: ## list the arguments of make for each nightly job
 	@printf '%s\n' $(NIGHTLY)
+
+# make docker, drill, runbook and chaos include these folders.
+qualify: PARTS := $(filter-out $(addprefix chaos/soak/,clients drill runbook upgrade),$(PARTS))
+qualify: ## as root: run the next 45 minutes of the tests that a release must pass, and record the results (SINCE=commit, ONLY=regexp, LIMIT=seconds)
+	@.ci/qualify $(NIGHTLY) drill runbook installs e2e-compose e2e-kubernetes
 
 soak: build faults previous ## run each folder of chaos/soak, an hour of make product, and make browser, test-full and race (PART=chaos/soak/FOLDER runs one folder)
 ifdef PART
@@ -243,7 +249,9 @@ e2e: e2e-tools build faults previous ## as root: run the long tests with every c
 	@$(MAKE) runbook dialects installs e2e-compose e2e-kubernetes
 
 chaos: install-test build faults previous ## inject faults under load for DURATION (5m); the last line is the result (SEED, FAULTS=kill-leader,..., REGIONS=3, BALANCED=1, DIR, PAUSES=4 for less load)
+ifndef REGIONS
 	$(E2E) -timeout 1h -parallel 1 ./chaos/soak/upgrade -seed=$(or $(SEED),0)
+endif
 	go test -c -o $(BIN)/chaos.test ./chaos
 	@run=$$(.ci/marked chaos chaos); exec $(BIN)/chaos.test -test.run "$$run" -test.v -test.timeout 0 -chaos.duration=$(or $(DURATION),5m) \
 		-chaos.seed=$(or $(SEED),0) -chaos.faults=$(FAULTS) -chaos.dir=$(abspath $(DIR)) $(if $(BALANCED),-chaos.balanced) \

@@ -14,6 +14,7 @@ import (
 // notNightly gives the reason for each long test in the Makefile that has no nightly job.
 var notNightly = map[string]string{
 	"nightly-jobs":   "it only prints the jobs",
+	"qualify":        "it runs the nightly jobs",
 	"churn":          "make soak runs chaos/soak/churn",
 	"drill":          "make soak runs chaos/soak/drill",
 	"stores":         "make soak runs chaos/soak/drill",
