@@ -275,3 +275,20 @@ func TestValidateNamesEachSetting(t *testing.T) {
 	}
 	must(t, Config{Bucket: "my_bucket.example.com"}.Validate())
 }
+
+func TestAPublicBucketIsDetected(t *testing.T) {
+	g := blobstest.StartGCS(t)
+	s := open(t, configFor(g))
+	putSmall(t, s)
+	if s.IsPublic(t.Context()) {
+		t.Error("a private bucket counts as public")
+	}
+	g.Intercept(func(w http.ResponseWriter, r *http.Request, next http.Handler) {
+		if r.Header.Get("Authorization") != "" || !strings.HasSuffix(r.URL.Path, smallKey) {
+			next.ServeHTTP(w, r)
+		}
+	})
+	if !s.IsPublic(t.Context()) {
+		t.Error("a bucket that accepts anonymous requests counts as private")
+	}
+}

@@ -109,6 +109,9 @@ func (s *Store) Inspect(ctx context.Context, uploads time.Duration) (found []s3.
 	return found, nil
 }
 
+// IsPublic reports whether the first object under the root directory can be read without credentials. It is false if that is unknown.
+func (s *Store) IsPublic(ctx context.Context) bool { return s.layers.IsPublic(ctx) }
+
 // onlyNoncurrent reports whether the rule matches no live object.
 func (r lifecycleRule) onlyNoncurrent() bool {
 	c := r.Condition

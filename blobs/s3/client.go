@@ -27,6 +27,9 @@ import (
 // dialTimeout limits connection setup, because a host that is down does not respond at all.
 const dialTimeout = 5 * time.Second
 
+// rejectRedirect lets the SDK see redirects, which indicate that the bucket is in another region.
+func rejectRedirect(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
+
 // newClient creates the SDK client for c, which must be valid and have its defaults applied. The caller must close the
 // idle connections of the returned http.Client.
 func newClient(ctx context.Context, c Config) (*s3.Client, *http.Client, error) {
@@ -35,9 +38,8 @@ func newClient(ctx context.Context, c Config) (*s3.Client, *http.Client, error) 
 		return nil, nil, err
 	}
 	httpClient := &http.Client{
-		Transport: closingTransport{objstore.Transport{Transport: transport}},
-		// The SDK must see redirects, which indicate that the bucket is in another region.
-		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
+		Transport:     closingTransport{objstore.Transport{Transport: transport}},
+		CheckRedirect: rejectRedirect,
 	}
 	shared := aws.Config{Region: c.Region, Credentials: aws.AnonymousCredentials{}}
 	if c.Authorize != nil {

@@ -71,10 +71,16 @@ func (s *Store) Inspect(ctx context.Context, uploads time.Duration) ([]Finding, 
 func (s *Store) IsPublic(ctx context.Context) (public bool) {
 	_ = s.call(ctx, 0, func(ctx context.Context) error { // Check and Try report errors.
 		page, err := s.client.ListObjectsV2(ctx, &s3.ListObjectsV2Input{Bucket: &s.config.Bucket, Prefix: &s.prefix, MaxKeys: aws.Int32(1)})
-		if err != nil || len(page.Contents) == 0 || s.config.Authorize != nil {
+		if err != nil || len(page.Contents) == 0 {
 			return err
 		}
-		unsigned := func(o *s3.Options) { o.Credentials = nil }
+		transport, err := newTransport(s.config) // without Config.Authorize
+		if err != nil {
+			return err
+		}
+		defer transport.CloseIdleConnections()
+		anonymous := &http.Client{Transport: transport, CheckRedirect: rejectRedirect}
+		unsigned := func(o *s3.Options) { o.Credentials, o.HTTPClient = nil, anonymous }
 		_, err = s.client.HeadObject(ctx, &s3.HeadObjectInput{Bucket: &s.config.Bucket, Key: page.Contents[0].Key}, unsigned, noRetries)
 		public = err == nil
 		return nil

@@ -162,7 +162,7 @@ func (t target) inspect(ctx context.Context, open bucketOpener) ([]s3.Finding, e
 		return nil, err
 	}
 	found, err := s.Inspect(ctx, t.config.GC.Uploads)
-	if driver, isS3 := s.Driver.(*s3.Store); isS3 && err == nil && driver.IsPublic(ctx) {
+	if driver, ok := s.Driver.(interface{ IsPublic(context.Context) bool }); ok && err == nil && driver.IsPublic(ctx) {
 		found = append(found, s3.Finding{Name: "public", Text: "the bucket allows anonymous access, " +
 			"so layers and backups can be read without logging in. Remove the public access from its policy and ACLs"})
 	}
