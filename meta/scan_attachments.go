@@ -106,6 +106,9 @@ func (v *View) PlanAttachments(repository string, d Digest, scanner string, a *m
 		f.Title, f.Link = "", ""
 		if v.system.GetVersion() < version12 {
 			f.VexDocuments = 0
+			if f.GetVexHonoured() && !endsAtFinalization(f) {
+				f.Title = vexConfirmed
+			}
 		}
 	}
 	slices.SortFunc(a.GetStatements(), compareFindingNames)

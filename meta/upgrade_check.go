@@ -39,6 +39,8 @@ var upgradeChecks = []upgradeCheck{
 		"rebuild them on a supported base image, or give their repositories a policy with 'unscanned: allow'"},
 	{version12, (*View).imagesLackingAssessment, "may apply 'unscanned: deny' to these images once they are scanned again",
 		"let an upgraded leader scan them, which `pontoon vulnerability scan` requests for images that are not in use"},
+	{version12, (*View).imagesLosingVEX, "may end VEX statements that these images need to meet a policy",
+		"wait until an upgraded leader has read the statements, and replace those that `pontoon policy explain IMAGE` marks"},
 	{version12, (*View).aliasesToEnd, "deletes these aliases, because their repositories were deleted",
 		"change the clients that pull them, and run `pontoon repo alias delete NAME`"},
 	{version12, (*View).aliasesInCaches, "deletes these aliases, so that pull-through caches serve their names",

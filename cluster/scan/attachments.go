@@ -129,7 +129,11 @@ func (p *pipeline) evaluate(
 	}
 	out := &metav1.AttachmentReport{Documents: rowsOf(found), Trusted: policy.Covers(p.HonourVEX, item.repository)}
 	for _, f := range findings {
-		if annotated := annotate(f, found, out.GetDocuments()); annotated != nil {
+		annotated := annotate(f, found, out.GetDocuments())
+		if !annotated.GetVexHonoured() {
+			annotated = cmp.Or(annotateLegacy(f, found), annotated)
+		}
+		if annotated != nil {
 			out.Statements = append(out.Statements, annotated)
 		}
 	}

@@ -45,6 +45,10 @@ type document struct {
 	// revision and latest are set when the document is read.
 	revision revision
 	latest   map[*metav1.Finding]statement
+	// legacy is like latest, for annotateLegacy. It is nil from command version 12 on.
+	legacy map[*metav1.Finding]statement
+	// deletedUpstream is true if that is the only reason why the document is not trusted.
+	deletedUpstream bool
 	// pushed is the log index at which its manifest was pushed, and position its order in the search.
 	pushed   uint64
 	position int
@@ -90,6 +94,7 @@ func (c *Config) setNames(v *meta.View, found []document) error {
 
 // distrust prevents a document's statements from taking effect.
 func (d *document) distrust(reason string) {
+	d.deletedUpstream = false
 	if d.trusted {
 		d.trusted, d.remark = false, " (not trusted: "+reason+")"
 	}
@@ -257,6 +262,10 @@ func (s *search) searchManifest(d meta.Digest, place string) error {
 		s.evaluateTrust(&doc, meta.CopyOf(row))
 		if place == "referrer" && isVEX(doc.Document) && doc.trusted && s.isDeletedUpstream(d) {
 			doc.distrust("the upstream no longer lists it")
+			doc.deletedUpstream = true
+		}
+		if !s.v.MatchesVEXStrictly() {
+			doc.legacy = map[*metav1.Finding]statement{}
 		}
 		if !slices.ContainsFunc(s.found, func(other document) bool {
 			return other.layer.Digest == layer.Digest && meta.Digest(other.GetManifest()) == d

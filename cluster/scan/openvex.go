@@ -65,6 +65,7 @@ func parseVEX(body []byte) (doc vexDocument, err error) {
 			return doc, errors.New(`it has no "statements"`)
 		default:
 			for i, s := range v.Statements {
+				v.Statements[i].issued = cmp.Or(s.Timestamp, v.Timestamp).Time
 				v.Statements[i].Timestamp = cmp.Or(s.LastUpdated, s.Timestamp, v.Timestamp)
 			}
 			version, _ := strconv.Atoi(fmt.Sprint(v.Version)) // 0 if it is missing

@@ -25,8 +25,8 @@ func (t *term) poll(ctx context.Context) error {
 		if rows, err = v.Scanners(); err != nil {
 			return err
 		}
-		if !t.isolated && v.IsolatesAttachments() { // an upgrade was finalized
-			t.isolated = true
+		if t.isolated != v.IsolatesAttachments() || t.strictVEX != v.MatchesVEXStrictly() { // an upgrade was finalized
+			t.isolated, t.strictVEX = v.IsolatesAttachments(), v.MatchesVEXStrictly()
 			for _, p := range t.pipelines {
 				pace.Signal(p.sweepNow)
 			}

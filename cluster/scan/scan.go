@@ -164,6 +164,8 @@ type term struct {
 	cursor meta.EventCursor
 	// isolated is true once the cluster has reached command version 10, which stores attachments per repository.
 	isolated bool
+	// strictVEX is true once it has reached version 12.
+	strictVEX bool
 }
 
 // Lead scans images until ctx is done. Calls must not overlap. Without scanners, it removes the rows of former scanners
@@ -211,7 +213,7 @@ func (s *Scans) Lead(ctx context.Context) error {
 func (t *term) begin(ctx context.Context) (allowed bool) {
 	err := t.view(ctx, func(v *meta.View) error {
 		paused, err := v.Paused()
-		t.isolated = v.IsolatesAttachments()
+		t.isolated, t.strictVEX = v.IsolatesAttachments(), v.MatchesVEXStrictly()
 		allowed, t.cursor = !paused && v.Proxies().Possible() == nil && t.Registry() != "", meta.EventCursor{Index: v.Index(), N: 1<<32 - 1}
 		return err
 	})

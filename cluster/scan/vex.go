@@ -48,6 +48,9 @@ func (d *document) matchStatements(all []statement, byID map[string][]*metav1.Fi
 				if s.appliesTo(f) && !s.Timestamp.Before(d.latest[f].Timestamp.Time) {
 					d.latest[f] = statement{Status: s.Status, Justification: s.Justification, Timestamp: s.Timestamp, from: d}
 				}
+				if d.legacy != nil && s.matches(f, component.isAnyImage) && !s.issued.Before(d.legacy[f].issued) {
+					d.legacy[f] = statement{Status: s.Status, Justification: s.Justification, issued: s.issued}
+				}
 			}
 		}
 	}
@@ -143,6 +146,7 @@ type statement struct {
 	Status, Justification string
 	Timestamp             timestamp
 	LastUpdated           timestamp `json:"last_updated"`
+	issued                time.Time // ignores LastUpdated
 	from                  *document
 }
 
@@ -218,12 +222,14 @@ func (s statement) suppression() string {
 
 // appliesTo reports whether a statement covers the vulnerable package in the image that it is attached to. A statement
 // without products refers to that image.
-func (s statement) appliesTo(f *metav1.Finding) bool {
+func (s statement) appliesTo(f *metav1.Finding) bool { return s.matches(f, component.isImage) }
+
+func (s statement) matches(f *metav1.Finding, isImage func(component, *document) bool) bool {
 	among := func(parts []component) bool {
 		return len(parts) == 0 || slices.ContainsFunc(parts, func(c component) bool { return c.isPackage(f) })
 	}
 	return among(s.Subcomponents) && (len(s.Products) == 0 || slices.ContainsFunc(s.Products, func(p component) bool {
-		return (p.isImage(s.from) || p.isPackage(f)) && among(p.parts)
+		return (isImage(p, s.from) || p.isPackage(f)) && among(p.parts)
 	}))
 }
 
