@@ -116,16 +116,19 @@ func (r *repositorySummary) totals(q *OverviewQuery) (t repositoryTotals) {
 	return t
 }
 
+func (r *repositorySummary) hasOutdated(times reportTimes, scanners []*metav1.Scanner, now int64) bool {
+	return slices.ContainsFunc(scanners, func(s *metav1.Scanner) bool {
+		i := slices.Index(r.scanners, s.GetName())
+		return i >= 0 && isOutdated(s, times[i], now)
+	})
+}
+
 // countOutdated counts the selected images that are scanned, but may lack recent vulnerabilities. It cannot be precomputed, because
 // it depends on the time and on the scanners' databases.
 func (r *repositorySummary) countOutdated(q *OverviewQuery, scanners []*metav1.Scanner) (n int64) {
 	add := func(reported unique.Handle[reportTimes], images int64) {
-		times := reported.Value()
-		for _, s := range scanners {
-			if i := slices.Index(r.scanners, s.GetName()); i >= 0 && isOutdated(s, times[i], q.Now) {
-				n += images
-				return
-			}
+		if r.hasOutdated(reported.Value(), scanners, q.Now) {
+			n += images
 		}
 	}
 	if r.precomputed != nil && q.PulledSince == 0 {

@@ -39,7 +39,7 @@ type ImageQuery struct {
 	Aliases PackageAliases
 	// Severity is the lowest severity that matches.
 	Severity metav1.Severity
-	// Unscanned selects the images without a completed scan, or whose last scan failed, instead.
+	// Unscanned selects the images without a completed scan, or whose last scan failed or is outdated, instead.
 	Unscanned bool
 	// Fixable and PulledSince are as in OverviewQuery.
 	Fixable     bool
@@ -238,7 +238,7 @@ func (s *imageSearch) examine(repository string, d Digest) bool {
 	})
 }
 
-// isUnscanned reports whether a manifest is an image without a completed scan, or an index whose images are all absent, as in a
+// isUnscanned reports whether a manifest is an image without a current scan, or an index whose images are all absent, as in a
 // pull-through cache.
 func (s *imageSearch) isUnscanned(repository string, d Digest) bool {
 	if len(s.v.manifest(repository, d).GetChildren()) > 0 {
@@ -248,10 +248,11 @@ func (s *imageSearch) isUnscanned(repository string, d Digest) bool {
 		return slices.ContainsFunc(all, isAbsent) && !slices.ContainsFunc(present, isImage)
 	}
 	var results []scanResult
-	for _, scanner := range s.scannersOf(repository) {
-		results = append(results, scanResult{report: s.v.effectiveReport(d, scanner)})
+	scanners, _ := s.v.ScannersOf(repository) // the error is kept in v.err
+	for _, scanner := range scanners {
+		results = append(results, scanResult{scanner: scanner, report: s.v.effectiveReport(d, scanner.GetName())})
 	}
-	return scanStateOf(results) != scanComplete && s.v.natureIn(repository, d).runnable()
+	return (scanStateOf(results) != scanComplete || hasOutdated(results, s.now)) && s.v.natureIn(repository, d).runnable()
 }
 
 func (s *imageSearch) addMatches(image *FoundImage) {

@@ -14,14 +14,15 @@ const maxSkipped = 128
 // only the repositories that have it or have changed. It never updates a summary.
 type summaryFilter struct {
 	*overviewCache
-	search *imageSearch
+	search   *imageSearch
+	scanners []*metav1.Scanner
 	// known has the variants at the start of the search. unwanted is a plain bit set of those that were found not to match.
 	known    []findingVariant
 	unwanted []byte
 }
 
 func (s *imageSearch) summaryFilter() summaryFilter {
-	f := summaryFilter{overviewCache: &s.v.backing.overview, search: s}
+	f := summaryFilter{overviewCache: &s.v.backing.overview, search: s, scanners: s.v.scanners()}
 	f.mu.Lock()
 	f.known = f.variants
 	f.mu.Unlock()
@@ -76,7 +77,7 @@ func (f summaryFilter) excludesManifest(r *repositorySummary, m *manifestSummary
 	case m == nil || !f.isUnchanged(r, f.results[m.digest.slot()].Load()):
 		return false
 	case f.search.query.Unscanned:
-		return m.state == summaryScanned
+		return m.state == summaryScanned && !r.hasOutdated(m.reported.Value(), f.scanners, f.search.now)
 	}
 	return f.excludesAll(m.variants)
 }

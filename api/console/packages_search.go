@@ -62,7 +62,7 @@ func (c *Console) packageSearchPage(v *visit, _ place) (*page, error) {
 	if coverage.GetUnlisted() == 0 {
 		label = "packages.show_partial"
 	}
-	unlisted := when(coverage.GetUnlisted()+coverage.GetPartial() > 0 && !req.GetUnlisted(),
+	unlisted := when(coverage.GetUnlisted()+coverage.GetPartial()+coverage.GetWithoutPrograms() > 0 && !req.GetUnlisted(),
 		anchor(link(packageSearchPath, "unlisted", "1", "project", req.GetProject()), tr(label)))
 	p.Body = append(p.Body, packageCoverage(v, coverage).note(english(coverage.GetProblem()), unlisted),
 		section{Title: tr(list.Key), Actions: []action{export}, Body: []element{list}})

@@ -121,6 +121,7 @@ func TestAnOutdatedScanIsNoAllClear(t *testing.T) {
 	d.command(&metav1.Command{Kind: &metav1.Command_SetScanners{SetScanners: &metav1.SetScanners{
 		Scanners: []*metav1.Scanner{{Name: "trivy", DatabaseTime: math.MaxInt64}},
 	}}})
+	d.get(securityExportPath+"?show=unscanned").exports("repository tags scan", "shop/app|v1|outdated")
 	const gap = "may lack recent vulnerabilities: 1."
 	for _, query := range []string{"?q=CVE-1", ""} {
 		d.get(securityPath + query).has(gap)
@@ -128,7 +129,7 @@ func TestAnOutdatedScanIsNoAllClear(t *testing.T) {
 			t.Errorf("the export of %q has the notes %q", query, notes)
 		}
 	}
-	for _, path := range []string{shopApp.URL(), shopApp.SecurityURL("v1")} {
+	for _, path := range []string{shopApp.URL(), shopApp.SecurityURL("v1"), securityPath + "?show=unscanned"} {
 		p := d.get(path)
 		p.has("The scan is outdated")
 		p.lacks("No vulnerabilities")

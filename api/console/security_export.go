@@ -37,7 +37,7 @@ func (c *Console) exportSecurity(v *visit) error {
 		return l.exportViolations()
 	case l.show == showUnscanned:
 		return l.exportImages("unscanned-images", []string{"scan"}, func(row csvRow, image *adminv1.ScannedImage) {
-			row(image.GetOutcome())
+			row(strings.Replace(image.GetOutcome(), "done", "outdated", 1))
 		})
 	}
 	return l.exportRanking(cmp.Or(l.show, showImages))

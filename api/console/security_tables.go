@@ -127,6 +127,8 @@ func unscannedTable(images []*adminv1.ScannedImage) *table {
 		why := tr("security.unscanned." + image.GetOutcome())
 		if image.GetEncrypted() {
 			why = tr("look.encrypted_unscannable")
+		} else if image.GetOutcome() == "done" {
+			why = tr("security.outdated_scan")
 		}
 		list.add(image.GetRepository(), []element{name, tags, why})
 	}

@@ -28,7 +28,7 @@ func newPackageSearch(a *app) *cobra.Command {
 		Long: "Find the images, tagged or not, that contain a package, whether or not it has a vulnerability. NAME is matched by\n" +
 			"words, so log4j finds org.apache.logging.log4j:log4j-core. Case is ignored, and * matches any text.\n" +
 			"The name of a source package finds the packages that are built from it: openssl finds libssl3.\n\n" +
-			"Only images with an SBOM or a package list from Trivy are fully searched. Use --unlisted to list the others.",
+			"Only images with a complete SBOM are fully searched. Use --unlisted to list the others.",
 		Example: "  pontoon package search log4j --version '2.14.*'\n  pontoon package search pkg:npm/axios@1.6.0\n" +
 			"  pontoon package search --license 'AGPL-*' --project team\n  pontoon package search --unlisted",
 		Args: rangeArgs(0, 1), PreRunE: nonEmptyFlags("version", "license", "project", "repositories"),

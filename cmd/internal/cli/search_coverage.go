@@ -13,7 +13,7 @@ import (
 func writePackageCoverage(w io.Writer, res *adminv1.SearchPackagesResponse, unlisted bool) {
 	c := res.GetCoverage()
 	summary := fmt.Sprintf("images: %d found, %d in total, %d without a package list", len(res.GetImages()), c.GetImages(), c.GetUnlisted())
-	if c.GetUnlisted()+c.GetPartial() > 0 && !unlisted {
+	if c.GetUnlisted()+c.GetPartial()+c.GetWithoutPrograms() > 0 && !unlisted {
 		summary += "; see `pontoon package search --unlisted`"
 	}
 	verb.Say(w, "%s", summary)
@@ -35,7 +35,7 @@ func writeScanCoverage(w io.Writer, res *adminv1.SearchImagesResponse, req *admi
 	}
 	summary := fmt.Sprintf("images: %d found, %d in total, %d not scanned, %d unsupported",
 		found, c.GetImages(), c.GetUnscanned()-c.GetUnsupported(), c.GetUnsupported())
-	if c.GetUnscanned() > 0 && !req.GetUnscanned() {
+	if c.GetUnscanned()+c.GetOutdated() > 0 && !req.GetUnscanned() {
 		summary += "; see `pontoon vulnerability search --unscanned`"
 	}
 	verb.Say(w, "%s", summary)
@@ -52,6 +52,9 @@ func writeScanCoverage(w io.Writer, res *adminv1.SearchImagesResponse, req *admi
 	warnAboutLists(w, c.GetPackages(), found)
 	if found == 0 && req.GetSearch() != "" && c.GetPackages() == nil {
 		verb.Say(w, "note: aliases are not resolved: also search for the advisory's other IDs, such as its CVE or GHSA ID")
+	}
+	if found == 0 && req.GetSearch() != "" {
+		verb.Say(w, "note: Trivy skips OS packages from third-party repositories: find them with `pontoon package search NAME`")
 	}
 }
 

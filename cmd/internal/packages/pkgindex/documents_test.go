@@ -188,6 +188,7 @@ func TestTrivysListsAreCountedUntilAnotherListHasThePrograms(t *testing.T) {
 		r.shows(scanned, "no package manager installed")
 		r.attach("app", scanned, r.fixture("syft.cdx.json"))
 		want(1)
+		r.finds(`unlisted: true`, "[app:attached] 2/0/0")
 	})
 }
 

@@ -136,7 +136,7 @@ func (s *search) walk(ctx context.Context, covers func(repository string) bool) 
 	}
 	s.iterate([]byte{rowImage}, func(it *pebble.Iterator) {
 		s.eachRepository(ctx, covers, func(repository string, n imageCounts) bool {
-			if !s.unlisted || n.unlisted+n.partial > 0 {
+			if !s.unlisted || n.unlisted+n.partial+n.withoutPrograms > 0 {
 				err = s.walkRepository(it, repository)
 			}
 			return err == nil && it.Error() == nil && s.out.NextPageToken == "" // another seek would clear the iterator's error
@@ -180,7 +180,7 @@ func (s *search) visit(key, row []byte) error {
 
 func (s *search) mayMatch(row []byte) bool {
 	if s.unlisted {
-		return row[0]&imageListed == 0 || row[0]&imagePartial != 0
+		return row[0]&imageListed == 0 || row[0]&(imagePartial|imageWithoutPrograms) != 0
 	}
 	return s.inRow(row)
 }
