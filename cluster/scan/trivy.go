@@ -181,7 +181,7 @@ func (y *trivy) scan(ctx context.Context, info scannerInfo, t target) (result, e
 		report.Metadata.OS.Family, err = detectUnknownSystem(ctx, r, argv, t)
 	}
 	if err == nil && report.unassessed() == "" && !report.hasSystemVulnerabilities() {
-		report.lacksAdvisories, err = y.lacksAdvisories(report.Metadata.OS.Family, report.Metadata.OS.Name)
+		err = y.confirmClean(ctx, r, argv, t, &report)
 	}
 	report.mayLackAdvisories = errors.Is(err, errNoDatabase)
 	if err != nil && !report.mayLackAdvisories {
@@ -192,9 +192,9 @@ func (y *trivy) scan(ctx context.Context, info scannerInfo, t target) (result, e
 
 // trivyReport is what `trivy image --format json` prints.
 type trivyReport struct {
-	SchemaVersion int
-	ArtifactName  string
-	Metadata      struct {
+	SchemaVersion              int
+	ArtifactName, ArtifactType string
+	Metadata                   struct {
 		OS struct {
 			Family, Name string
 			EOSL         bool // end of service life

@@ -2,6 +2,7 @@ package scan
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"strings"
 
@@ -20,15 +21,45 @@ const (
 // Arch Linux is the same as that of a static binary. This second run passes the files to Trivy's Debian analyzer, which accepts any
 // text as a version. In the first run, that would overwrite the version of a real Debian.
 func detectUnknownSystem(ctx context.Context, r runner, argv []string, t target) (family string, _ error) {
-	out, err := r.run(ctx, append(argv, "--pkg-types", "os", "--file-patterns", "debian:"+systemFiles, "--", t.reference()), &t)
-	if err != nil {
-		return "", err
-	}
-	var report trivyReport
-	if err := decode(out, &report); err != nil || report.Metadata.OS.Family == "" {
+	report, err := runTrivy(ctx, r, append(argv, "--pkg-types", "os", "--file-patterns", "debian:"+systemFiles, "--", t.reference()), &t)
+	if err != nil || report.Metadata.OS.Family == "" {
 		return "", err
 	}
 	return unknownFamily, nil
+}
+
+// confirmClean checks that a report without vulnerable OS packages is based on the advisories of the image's release.
+func (y *trivy) confirmClean(ctx context.Context, r runner, argv []string, t target, report *trivyReport) (err error) {
+	system := report.Metadata.OS
+	if system.Family == "alpine" { // Trivy prefers the newest release in etc/apk/repositories, and does not report which that is.
+		distro := "alpine/" + withoutPatchLevel(system.Family, system.Name)
+		own, err := runTrivy(ctx, r, append(argv, "--pkg-types", "os", "--distro", distro, "--", t.reference()), &t)
+		if err != nil {
+			return err
+		}
+		if own.hasSystemVulnerabilities() {
+			report.Results[report.systemResult()].Vulnerabilities = own.Results[own.systemResult()].Vulnerabilities
+			return nil
+		}
+	}
+	report.lacksAdvisories, err = y.lacksAdvisories(system.Family, system.Name)
+	if errors.Is(err, errNoDatabase) {
+		report.lacksAdvisories, err = y.probeAdvisories(ctx, *report)
+	}
+	return err
+}
+
+func runTrivy(ctx context.Context, r runner, argv []string, t *target) (report trivyReport, _ error) {
+	out, err := r.run(ctx, argv, t)
+	if err == nil {
+		err = decode(out, &report)
+	}
+	return report, err
+}
+
+// systemResult returns the index of the result for OS packages, or -1.
+func (r trivyReport) systemResult() int {
+	return slices.IndexFunc(r.Results, func(part trivyResult) bool { return part.Class == "os-pkgs" })
 }
 
 func (r trivyReport) hasSystemVulnerabilities() bool {
@@ -40,7 +71,7 @@ func (r trivyReport) hasSystemVulnerabilities() bool {
 func (r trivyReport) unassessed() string {
 	system := r.Metadata.OS
 	name := strings.TrimSpace(system.Family + " " + system.Name)
-	i := slices.IndexFunc(r.Results, func(part trivyResult) bool { return part.Class == "os-pkgs" })
+	i := r.systemResult()
 	// CoreOS, Debian unstable and its derivatives, such as "kali-rolling", get an empty result.
 	isRolling := system.Family == "coreos" || (system.Family == "debian" && strings.Trim(system.Name, "0123456789.") != "")
 	switch {
@@ -65,9 +96,10 @@ func (r trivyReport) unassessed() string {
 }
 
 // caveats describes the gaps in the check of an operating system that are too common to make an image count as unscanned.
+// Policies recognize them by the words "not checked:".
 func (r trivyReport) caveats(system trivyResult) (text string) {
 	if r.mayLackAdvisories {
-		text = " (the database may lack this release)"
+		text = " (release not checked: the database may lack it)"
 	}
 	var skipped []string
 	for _, p := range system.Packages {

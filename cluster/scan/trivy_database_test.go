@@ -65,8 +65,36 @@ func TestTheCoverageNamesWhatTrivyDidNotCheck(t *testing.T) {
 		"Packages": [{"Name": "a"}, {"Name": "nginx", "Repository": {"Class": "third-party"}}]}]}'`)
 	y.env["TRIVY_SERVER"] = "http://trivy.test"
 	got, err := y.scan(t.Context(), scannerInfo{}, sampleTarget())
-	const want = "debian 14.0 (the database may lack this release) (third-party packages not checked: nginx)"
+	const want = "debian 14.0 (release not checked: the database may lack it) (third-party packages not checked: nginx)"
 	if err != nil || got.unassessed != "" || strings.Join(got.coverage, ", ") != want {
 		t.Errorf("got %q, %q, %v", got.coverage, got.unassessed, err)
+	}
+}
+
+func TestAServerIsProbedForTheAdvisoriesOfARelease(t *testing.T) {
+	y := fakeTrivy(t, "0.70.0", `if [ "$1" = sbom ]; then
+			for file; do :; done
+			[ "$NAME" != 13.0 ] || exit 1
+			grep -q '"12.5".*pkg:deb/debian/openssl@0' "$file" && found='{"VulnerabilityID": "CVE-1"}'
+			echo '{"ArtifactType": "cyclonedx", "Results": [{"Class": "os-pkgs", "Vulnerabilities": ['"$found"']}]}'; exit
+		fi
+		echo '{"SchemaVersion": 2, "ArtifactName": "`+sampleTarget().reference()+`", "Metadata": {"OS": {"Family": "debian", "Name": "'$NAME'"}},
+		"Results": [{"Class": "os-pkgs", "Packages": [{"Name": "a", "Identifier": {"PURL": "pkg:deb/debian/a@1"}}]}]}'`)
+	y.env["TRIVY_SERVER"] = "http://trivy.test"
+	for release, want := range map[string]struct{ fails, lacks bool }{"12.5": {}, "13.0": {fails: true}, "14.0": {lacks: true}} {
+		y.env["NAME"] = release
+		got, err := y.scan(t.Context(), scannerInfo{}, sampleTarget())
+		if (err != nil) != want.fails || (got.unassessed != "") != want.lacks || len(got.findings) > 0 {
+			t.Errorf("%s: got %q, %v, %v", release, got.unassessed, got.findings, err)
+		}
+	}
+}
+
+func TestAlpineIsCheckedAgainstItsOwnRelease(t *testing.T) {
+	y := fakeTrivy(t, "0.70.0", `case "$*" in *"--distro alpine/3.23 "*) found='{"VulnerabilityID": "CVE-1"}';; esac
+		echo '{"SchemaVersion": 2, "ArtifactName": "`+sampleTarget().reference()+`", "Metadata": {"OS": {"Family": "alpine", "Name": "3.23.0"}},
+		"Results": [{"Class": "os-pkgs", "Packages": [{"Name": "a"}], "Vulnerabilities": ['"$found"']}]}'`)
+	if got, err := y.scan(t.Context(), scannerInfo{}, sampleTarget()); err != nil || len(got.findings) != 1 {
+		t.Errorf("got %v, %v", got.findings, err)
 	}
 }
