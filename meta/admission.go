@@ -39,7 +39,7 @@ type Ruling struct {
 	RefusePulls bool
 	Standing    Compliance
 	// Why explains the result to users. If the rule is met it is empty, unless a vulnerability policy let an unscanned
-	// image pass.
+	// image or unchecked packages pass.
 	Why string
 	// Signers are the required signers without a valid signature. Revoked is true if the rule is not met and the image,
 	// one of its signatures or a signing key is revoked.
@@ -60,14 +60,20 @@ type Ruling struct {
 	incomplete bool
 	// awaitsScan is true if a scan of the image is expected to complete.
 	awaitsScan bool
+	// awaitsVEX is true if the rule is pending until the leader has evaluated a VEX document, which needs no request.
+	awaitsVEX bool
 	// outdated is true if the rule was evaluated with a report that may lack recent vulnerabilities.
 	outdated bool
-	// wanted are the verifications and scans that would resolve Pending. If there are none, the image is in no repository
-	// where it could be checked.
+	// wanted are the verifications and scans that would resolve Pending.
 	wanted []*metav1.Wanted
 }
 
 func (r Ruling) String() string { return r.kind() + " " + r.Rule + ": " + r.Why }
+
+// isUncheckable reports whether the rule stays pending, because the image is in no repository where it could be checked.
+func (r Ruling) isUncheckable() bool {
+	return r.Standing == Pending && len(r.wanted) == 0 && !r.awaitsVEX
+}
 
 func (r Ruling) kind() string {
 	if r.Gate {
@@ -382,7 +388,7 @@ func (ev *evaluator) checkMove(tag string, d Digest, clock int64) *Error {
 	for _, r := range violated {
 		wanted = append(wanted, r.wanted...)
 		unmet = unmet || r.Standing == Unmet
-		uncheckable = uncheckable || (r.Standing == Pending && len(r.wanted) == 0)
+		uncheckable = uncheckable || r.isUncheckable()
 	}
 	if unmet {
 		violated = slices.DeleteFunc(violated, func(r Ruling) bool { return r.Standing != Unmet })

@@ -30,6 +30,8 @@ type Pull struct {
 	Refusal error
 	// FailClosed is true if a policy that denies unscanned images is among the rules that deny the pull.
 	FailClosed bool
+	// AwaitsVEX is true if one of those rules waits for the evaluation of a VEX document.
+	AwaitsVEX bool
 	// DeniesLocalCopy is true if Refusal also applies to a host that has the image. A pending check does not stop such a host.
 	DeniesLocalCopy bool
 	// deniesPushers is true in a pull-through cache, where nobody can push or sign.
@@ -194,6 +196,7 @@ func (p *Pull) report(image string, failed []Ruling) {
 	denying := slices.DeleteFunc(failed, func(r Ruling) bool { return !r.RefusePulls })
 	slices.SortStableFunc(denying, func(a, b Ruling) int { return cmp.Compare(b.Standing, a.Standing) })
 	p.FailClosed = slices.ContainsFunc(denying, func(r Ruling) bool { return r.DenyUnscanned })
+	p.AwaitsVEX = slices.ContainsFunc(denying, func(r Ruling) bool { return r.awaitsVEX })
 	switch {
 	case len(denying) == 0:
 	case denying[0].Standing == Pending:

@@ -174,7 +174,7 @@ func (a *renameAdmission) check(key []byte, reference string, evaluate func(*eva
 		if !revoked && slices.ContainsFunc(evaluate(source), unchanged) {
 			continue
 		}
-		if after.Standing == Unmet || len(after.wanted) == 0 {
+		if after.Standing == Unmet || after.isUncheckable() {
 			name, kind := a.image(reference)
 			return 0, Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_VERDICT,
 				"%s is not allowed in %s: %s. Fix or delete the %s, and rename again", name, a.to, after, kind)

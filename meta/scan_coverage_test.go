@@ -211,3 +211,16 @@ func TestAScannerThatWasRemovedBeforeVersion12DeniesNoPull(t *testing.T) {
 	c.must(c.text(raiseTo12))
 	c.pulls("prod", bad, "quiet")
 }
+
+func TestARulingNamesThePackagesThatWereNotChecked(t *testing.T) {
+	const system = "debian 12.5 (third-party packages not checked: nginx)"
+	c := newAdmissionFixture(t, failClosed)
+	d := c.image("one")
+	c.must(c.text(`put_report {repository: %q digest: %s scanner: "s" report {outcome: SCAN_OUTCOME_DONE covered: [%q, %q]}}`,
+		app, quoted(d.Bytes()), assessed, system))
+	c.pulls("prod", d, "quiet")
+	r := c.view().evaluator(app, c.wall).checkVulnerabilities(&metav1.Gate{DenyUnscanned: true}, d)
+	if r.Standing != Met || r.Why != "it passes partly scanned: "+system {
+		t.Errorf("got %v, %s", r.Standing, r)
+	}
+}

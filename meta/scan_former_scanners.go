@@ -37,7 +37,7 @@ func (r *rows) eachFormerScanners(after uint64, fn func(key, value []byte) bool)
 // withFormerScanners replaces the missing results of a platform with those of the last scanners that had all reported on it, and
 // collects their violations. A change of the configuration therefore neither stops nor allows a pull. Tag moves wait for the new scanners.
 func (sc *scanCheck) withFormerScanners(platform Digest, results []scanResult) []scanResult {
-	if sc.moving || sc.system.GetVersion() < version12 || scanStateOf(results) != scanMissing {
+	if sc.moving || sc.system.GetVersion() < version12 || scanStateOf(results) != scanMissing || !sc.nature(platform).runnable() {
 		return results
 	}
 	for _, s := range sc.formerScanners(platform) {

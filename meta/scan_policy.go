@@ -26,9 +26,10 @@ type scanCheck struct {
 	truncated bool
 	// ending describes an end of support that is within the rule's grace period.
 	ending string
-	// unreadVEX is a platform with a VEX document that is not evaluated yet. mayLoseVEX is true if that may withdraw a statement.
-	unreadVEX  Digest
-	mayLoseVEX bool
+	// caveat describes a gap in a completed scan.
+	caveat string
+	// unreadVEX is true if a VEX document is not evaluated yet. mayLoseVEX is true if that may withdraw a statement.
+	unreadVEX, mayLoseVEX bool
 	// borrowsVEX is true if a statement was ignored because its document is not attached within the image.
 	borrowsVEX bool
 }
@@ -45,11 +46,9 @@ func (ev *evaluator) checkVulnerabilities(rule *metav1.Gate, d Digest) Ruling {
 	sc.awaitsScan = gaps.waiting != ""
 	sc.Unscanned = gaps.missing != "" || sc.awaitsScan
 	switch reason := sc.denial(); {
-	case sc.unreadVEX != "" && (len(sc.Findings) > 0 || sc.mayLoseVEX):
+	case sc.unreadVEX && (len(sc.Findings) > 0 || sc.mayLoseVEX):
 		sc.Standing, sc.Why = Pending, "its new VEX document is not evaluated yet"
-		sc.wanted = []*metav1.Wanted{
-			{Examination: metav1.Examination_EXAMINATION_SCAN, Repository: cmp.Or(sc.from, sc.repository), Digest: sc.unreadVEX.Bytes()},
-		}
+		sc.awaitsVEX = true
 	case reason != "":
 		sc.Standing, sc.Why = Unmet, reason
 	case gaps.missing != "" && sc.DenyUnscanned:
@@ -65,6 +64,8 @@ func (ev *evaluator) checkVulnerabilities(rule *metav1.Gate, d Digest) Ruling {
 	case sc.ending != "":
 		sc.Why, sc.Unscanned = sc.ending, true
 		sc.InGrace++
+	case sc.caveat != "":
+		sc.Why = "it passes partly scanned: " + sc.caveat
 	}
 	return sc.Ruling
 }
@@ -85,6 +86,7 @@ func (sc *scanCheck) checkReports() map[Digest][]scanResult {
 		for _, platform := range sc.tree(sc.image).leaves {
 			report := readReport(platform, s.GetName())
 			sc.checkReport(s, platform, report)
+			sc.caveat = cmp.Or(sc.caveat, caveatOf(report))
 			sc.truncated = sc.truncated || sc.mayOmit(report)
 			results[platform] = append(results[platform], sc.resultOf(s, platform, report))
 		}

@@ -54,7 +54,7 @@ func (sc *scanCheck) suppressed(s *metav1.Scanner, platform Digest, f *metav1.Fi
 		sc.compareDocuments(vex, s, platform)
 	}
 	if vex.unread {
-		sc.unreadVEX, sc.mayLoseVEX = platform, sc.mayLoseVEX || applies
+		sc.unreadVEX, sc.mayLoseVEX = true, sc.mayLoseVEX || applies
 	}
 	isBorrowed := applies && statement.GetVexDocuments() != 0 && statement.GetVexDocuments()&vex.own == 0
 	sc.borrowsVEX = sc.borrowsVEX || isBorrowed

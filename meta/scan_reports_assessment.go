@@ -92,6 +92,15 @@ func CoveredComponents(r *metav1.Report) []string {
 	return r.GetCovered()
 }
 
+// caveatOf returns the operating system of an assessed report if the scanner has noted a gap in its check, and otherwise "".
+func caveatOf(r *metav1.Report) string {
+	covered := CoveredComponents(r)
+	if assessmentOf(r) == assessed && len(covered) > 0 && strings.Contains(covered[0], " not checked: ") {
+		return covered[0]
+	}
+	return ""
+}
+
 // effectiveReport returns a scanner's report, or nil. A completed scan of an image that is encrypted or was not assessed is
 // returned as unscannable. Its vulnerabilities still count.
 func (r *rows) effectiveReport(d Digest, scanner string) *metav1.Report {

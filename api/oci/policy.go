@@ -54,7 +54,7 @@ func (c *call) enforcePolicy(info *manifestInfo) (err error) {
 		}
 	}
 	err = c.policyDenial(info.policy)
-	if meta.KindOf(err) == metav1.Kind_KIND_PENDING && info.policy.FailClosed {
+	if meta.KindOf(err) == metav1.Kind_KIND_PENDING && (info.policy.FailClosed || info.policy.AwaitsVEX) {
 		// Only the body stays reserved between evaluations.
 		bodySize := int64(len(info.body))
 		parsingCost := max(c.memory.Size()-bodySize, 0)

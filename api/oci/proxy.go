@@ -132,11 +132,14 @@ func (c *call) describeUpstream(tag string, d meta.Digest) (info *manifestInfo, 
 	return info, err
 }
 
-// proxySignatures fetches the upstream's signatures and evaluates the policies again. If the fetch fails, a denied pull
-// gets the upstream's error, because the image may be signed.
+// proxySignatures fetches the upstream's signatures and VEX documents, and evaluates the policies again. If the signatures cannot be
+// fetched, a denied pull gets the upstream's error, because the image may be signed.
 func (c *call) proxySignatures(before *manifestInfo) (*manifestInfo, error) {
 	head := c.r.Method == http.MethodHead
 	fetchErr := c.timeUpstream(func(ctx context.Context) error {
+		if meta.KindOf(c.policyDenial(before.policy)) == metav1.Kind_KIND_DENIED {
+			c.Proxy.FetchVEX(ctx, c.proxied, before.digest)
+		}
 		return c.Proxy.FetchSignatures(ctx, c.proxied, before.digest, before.policy.Refusal != nil && !head)
 	})
 	info, err := c.lookupManifest("", before.digest, head)

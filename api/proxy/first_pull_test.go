@@ -5,6 +5,7 @@ import (
 	"sync"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/pontoon-registry/pontoon/meta"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
@@ -41,4 +42,32 @@ func TestTheFirstPullThroughACacheIsHeldUntilTheScanIsDone(t *testing.T) {
 			}}}))
 		})
 	}
+}
+
+func TestTheFirstPullOfAScannedImageWaitsForTheUpstreamsVEX(t *testing.T) {
+	run(t, func(w *testCluster) {
+		image, n := w.up.AddImage("app", "v1", []byte("layer")), w.nodes[0]
+		vex := w.up.AddReferrer("app", image.Descriptor, "application/vnd.openvex+json", []byte("vex"))
+		w.must(w.propose(&metav1.Command{Kind: &metav1.Command_SetScanners{SetScanners: &metav1.SetScanners{Scanners: []*metav1.Scanner{{Name: "s"}}}}}))
+		w.setVerdictPolicy(&metav1.VerdictPolicy{
+			Gates: []*metav1.Gate{{Name: "g", Repositories: []string{"hub/**"}, Severity: metav1.Severity_SEVERITY_HIGH, RefusePulls: true}},
+		})
+		put := func(c *metav1.PutReport) {
+			c.Repository, c.Digest, c.Scanner = "hub/app", w.packed(image.Descriptor).Bytes(), "s"
+			w.must(w.propose(&metav1.Command{Kind: &metav1.Command_PutReport{PutReport: c}}))
+		}
+		n.fetchOnly("v1")
+		put(&metav1.PutReport{
+			Add:    []*metav1.Finding{{Id: "CVE-1", Severity: metav1.Severity_SEVERITY_HIGH}},
+			Report: &metav1.Report{Outcome: metav1.ScanOutcome_SCAN_OUTCOME_DONE},
+		})
+		var pull sync.WaitGroup
+		defer pull.Wait()
+		pull.Go(func() { n.want(http.StatusOK, http.MethodGet, v1) })
+		time.Sleep(5 * time.Second)
+		put(&metav1.PutReport{Attachments: &metav1.AttachmentReport{
+			Documents:  []*metav1.Document{{Kind: "vex", Manifest: w.packed(vex.Descriptor).Bytes()}},
+			Statements: []*metav1.Finding{{Id: "CVE-1", VexHonoured: true}},
+		}})
+	}, func(w *testCluster) { w.trustedVEX = []string{"hub/**"} })
 }

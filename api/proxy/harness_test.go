@@ -46,6 +46,8 @@ type testCluster struct {
 	store *blobstest.Faulty
 	up    *remotetest.Registry
 	nodes []*node
+	// trustedVEX is Config.TrustedVEX.
+	trustedVEX []string
 	// memory is shared by all nodes.
 	memory budget.Budget
 	// login returns the proxy's upstream credentials. It may be nil.
@@ -131,7 +133,7 @@ func (w *testCluster) start(id string, configured *metav1.Proxy) *node {
 	w.must(err)
 	c := oci.Config{Ledger: n, Store: w.store, StoreName: "main", Access: headerAccess{}, Delete: true, SaveBytes: w.saveBytes, Memory: w.memory}
 	n.proxy, err = proxy.New(proxy.Config{
-		Ledger: n, Locks: n, Push: c.ForPush(), Cache: n.cache, Configured: configured, Memory: w.memory,
+		Ledger: n, Locks: n, Push: c.ForPush(), Cache: n.cache, Configured: configured, Memory: w.memory, TrustedVEX: w.trustedVEX,
 		Source:   func(string) (blobs.Source, error) { return w.store, nil },
 		Upstream: func(context.Context, string) (*remote.Client, error) { return client, nil },
 	})

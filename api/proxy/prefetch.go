@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/policy"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
@@ -178,6 +179,30 @@ func (p *Proxy) FetchSignatures(ctx context.Context, from *meta.Proxied, d meta.
 		}
 		return err
 	})
+}
+
+// FetchVEX fetches the attestations of a denied image and its platforms, if they may be trusted. The scan of the same digest in another
+// repository can deny a first pull before the leader has fetched them. After a failure the denial stands, and the leader retries.
+func (p *Proxy) FetchVEX(ctx context.Context, from *meta.Proxied, d meta.Digest) {
+	if !policy.Covers(p.cfg.TrustedVEX, from.Repository) {
+		return
+	}
+	j, err := p.signatures.join(p, from, "vex "+string(d), func(ctx context.Context, _ *fetcher, _ *job[struct{}]) error {
+		ctx, cancel := context.WithTimeout(ctx, signatureTimeout)
+		defer cancel()
+		var platforms []meta.Digest
+		err := p.viewLocal(ctx, func(v *meta.View) (err error) {
+			platforms, err = v.Platforms(from.Repository, d)
+			return err
+		})
+		for _, platform := range platforms[:min(len(platforms), maxPrefetched)] {
+			err = cmp.Or(err, p.FetchAttestations(ctx, from.Repository, platform))
+		}
+		return err
+	})
+	if err == nil {
+		_, _ = j.wait(ctx)
+	}
 }
 
 // FetchAttestations fetches the manifests of the attestations and other referrers that the upstream has for an image and for the

@@ -41,6 +41,8 @@ type Config struct {
 
 	// Configured is the proxy described by the configuration file, or nil. Lead writes it to the metadata.
 	Configured *metav1.Proxy
+	// TrustedVEX holds the patterns of the repositories in which the upstream's VEX documents may be trusted.
+	TrustedVEX []string
 	// ReadOnly, if not nil, is the reason why this node fetches nothing.
 	ReadOnly error
 	// Memory is the node's memory budget for requests. By default there is no limit.

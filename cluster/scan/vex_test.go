@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"compress/flate"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"strings"
 	"testing"
@@ -175,6 +176,13 @@ func TestAPolicyWaitsForNewVEX(t *testing.T) {
 				if meta.KindOf(pull.Refusal) != wantPull {
 					t.Errorf("the pull returns %v, want %v", pull.Refusal, wantPull)
 				}
+				for _, denial := range []error{pull.Refusal, v.MayMove("a/x", "prod", d, time.Now().UnixNano())} {
+					if e, ok := errors.AsType[*meta.Error](denial); ok {
+						if wanted, _ := v.Unasked(e); len(wanted) > 0 {
+							t.Errorf("waiting for VEX requests %v", wanted)
+						}
+					}
+				}
 				return err
 			})
 		}
@@ -188,4 +196,49 @@ func TestAPolicyWaitsForNewVEX(t *testing.T) {
 		w.wantMove("a/x", d, moveAllowed)
 		attach(vexOf("affected", "2022"), moveAllowed)
 	})
+}
+
+// wantVEXFinding checks the images that the upgrade check names for their VEX statements.
+func (w *harness) wantVEXFinding(want string) {
+	w.t.Helper()
+	w.view(func(v *meta.View) error {
+		findings, err := v.CheckUpgrade(time.Now().UnixNano())
+		got := ""
+		for _, f := range findings {
+			if strings.Contains(f.Message, "VEX") {
+				_, got, _ = strings.Cut(f.Message, ": ")
+			}
+		}
+		if got != want {
+			w.t.Errorf("the upgrade check names %q, want %q", got, want)
+		}
+		return err
+	})
+}
+
+func TestStricterVEXMatchingWaitsForFinalization(t *testing.T) {
+	for _, version := range []uint32{9, 11} {
+		withHarnessOfVersion(t, version, func(w *harness) {
+			w.trustVEX("**")
+			exact, loose, tied := w.image("a/web", "exact"), w.image("a/batch", "loose"), w.image("b/web", "tied")
+			w.attach("b/web", tied, typeVEX, `{"statements": [{"vulnerability": "CVE-1", "status": "affected"}]}`)
+			for repository, d := range map[string]meta.Digest{"a/web": exact, "a/batch": loose, "b/web": tied} {
+				w.attach(repository, d, typeVEX, `{"statements": [{"vulnerability": "CVE-1", "status": "fixed", "products": ["pkg:oci/web"]}]}`)
+				w.wait(soon)
+				w.must(w.promote(repository, d, repository, "prod"))
+			}
+			w.wait(soon)
+			w.wantVEXFinding("a/batch:prod, b/web:prod")
+			if version == 11 { // the row of an older leader
+				w.do(`put_report {repository: "a/web" digest: %s scanner: "s" attachments {documents {kind: "vex"}
+					statements {id: "CVE-1" package: "drip" version: "1.0" vex_honoured: true}}}`, digestText(exact))
+				w.wantVEXFinding("a/batch:prod, a/web:prod, b/web:prod")
+			}
+			w.do(`raise_version {version: 12}`)
+			w.wait(soon)
+			w.wantReportIn("a/web", exact, "DONE CVE-1 fixed honoured"+oneVEX)
+			w.wantReportIn("a/batch", loose, "DONE CVE-1"+oneVEX)
+			w.wantReportIn("b/web", tied, "DONE CVE-1"+twoVEX)
+		})
+	}
 }

@@ -140,6 +140,8 @@ func formatPolicyStatus(t *adminv1.TagVerdict) string {
 	for _, r := range t.GetRulings() {
 		if r.GetStanding() != ruleMet {
 			results = append(results, r.GetRule()+" "+r.GetStanding())
+		} else if strings.HasPrefix(r.GetWhy(), "it passes partly") {
+			results = append(results, r.GetRule()+" passes partly scanned")
 		} else if r.GetWhy() != "" {
 			results = append(results, r.GetRule()+" passes unscanned")
 		}

@@ -18,6 +18,7 @@ func (r *registry) openProxy(ociConfig *oci.Config) (err error) {
 	c := proxy.Config{
 		Ledger: ociConfig.Ledger, Locks: r.node, Push: ociConfig.ForPush(), Cache: r.storage.Cache, Source: r.storage.Source,
 		Configured: r.cfg.ForProxy(), ReadOnly: ociConfig.ReadOnly, Memory: ociConfig.Memory, Log: r.log,
+		TrustedVEX: r.cfg.Scan.HonourCopiedVEX,
 	}
 	if c.Upstream, err = r.outbound.upstreamClients(r.cfg.Proxy); err != nil {
 		return err
