@@ -90,7 +90,7 @@ func TestPackagesInSBOMsOfSyftAndTrivyAreFoundOnlyInReadableProjects(t *testing.
 	reg.wantPackage(clusterAdmin, "search --license MIT --repositories bank/*", "@acme/ui|2.0.0|", "!shop", "!left-pad")
 	reg.wantPackage(shopAdmin, "search log4j --version 2.14.*", "linux/s390x|v1|never|org.apache.logging.log4j:log4j-core|2.14.1")
 	reg.wantPackage(shopAdmin, "search log4j --exact", "0 found, 4 in total, 1 without")
-	reg.wantPackage(shopAdmin, "search --unlisted", "linux/386", "linux/s390x", "2 found")
+	reg.wantPackage(shopAdmin, "search --unlisted", "linux/386", "linux/s390x", "linux/arm64", "3 found")
 	reg.wantPackage(shopAdmin, "search --version 1", "error: ", "expected the name of a package")
 	reg.wantPackage(shopAdmin, "list shop/app:v1", "left-pad|1.3.0|pkg:npm/left-pad@1.3.0|WTFPL", "log4j-core", "the document is malformed")
 	reg.wantPackage(shopAdmin, "list shop/app:v1 --search gpl", "xz-libs", "!left-pad")
