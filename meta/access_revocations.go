@@ -50,9 +50,8 @@ func narrowsRules(old, next []*metav1.Rule) bool {
 }
 
 func includesRule(wide, rule *metav1.Rule) bool {
-	isOutside := func(pattern string) bool { return !policy.Covers(wide.GetRepositories(), pattern) }
 	return policy.RoleIncludes(wide.GetRole(), rule.GetRole()) && !narrowsFilter(rule.GetTags(), wide.GetTags()) &&
-		!slices.ContainsFunc(rule.GetRepositories(), isOutside)
+		coversAll(wide.GetRepositories(), rule.GetRepositories())
 }
 
 func narrowsRobot(old, next *metav1.Robot) bool {
@@ -64,14 +63,53 @@ func narrowsRobot(old, next *metav1.Robot) bool {
 	})
 }
 
-// narrowsPulls reports whether next has a rule that denies pulls, and that rule is new or changed, or has a changed signer.
+// narrowsPulls reports whether next may deny a pull that old allows. A renamed rule counts as new.
 func narrowsPulls(old, next *metav1.VerdictPolicy) bool {
-	isChanged := func(signer string) bool { return !proto.Equal(signerNamed(old, signer), signerNamed(next, signer)) }
 	requirement := func(r, before *metav1.Requirement) bool {
-		return r.GetRefusePulls() && (!proto.Equal(r, before) || slices.ContainsFunc(r.GetSigners(), isChanged))
+		isKept := func(signer string) bool {
+			return slices.Contains(before.GetSigners(), signer) && slices.Contains(r.GetSigners(), signer) &&
+				!narrowsSigner(signerNamed(old, signer), signerNamed(next, signer))
+		}
+		return r.GetRefusePulls() && (checksMorePulls(before, r) || needsOtherSignatures(before, r, isKept))
 	}
-	gate := func(g, before *metav1.Gate) bool { return g.GetRefusePulls() && !proto.Equal(g, before) }
+	gate := func(g, before *metav1.Gate) bool {
+		return g.GetRefusePulls() && (checksMorePulls(before, g) || tightensGate(before, g))
+	}
 	return anyByName(next.GetRequirements(), old.GetRequirements(), requirement) || anyByName(next.GetGates(), old.GetGates(), gate)
+}
+
+func checksMorePulls(old, next admissionRule) bool {
+	return !old.GetRefusePulls() || !coversAll(old.GetRepositories(), next.GetRepositories()) || narrowsFilter(next.GetTags(), old.GetTags())
+}
+
+// needsOtherSignatures reports whether an image may meet old but not next. isKept tests that a signer's signatures count for both.
+func needsOtherSignatures(old, next *metav1.Requirement, isKept func(signer string) bool) bool {
+	isNotKept := func(signer string) bool { return !isKept(signer) }
+	neededAll := old.GetAll() || len(old.GetSigners()) == 1
+	switch {
+	case next.GetAll():
+		return !neededAll || slices.ContainsFunc(next.GetSigners(), isNotKept)
+	case neededAll:
+		return !slices.ContainsFunc(next.GetSigners(), isKept)
+	}
+	return slices.ContainsFunc(old.GetSigners(), isNotKept)
+}
+
+func narrowsSigner(old, next *metav1.Signer) bool {
+	return !slices.Equal(old.GetId(), next.GetId()) || narrowsFilter(old.GetRepositories(), next.GetRepositories()) ||
+		!coversAll(old.GetExcept(), next.GetExcept())
+}
+
+func tightensGate(old, next *metav1.Gate) bool {
+	return next.GetSeverity() < old.GetSeverity() || next.GetGraceDays() < old.GetGraceDays() ||
+		(old.GetIgnoreUnfixed() && !next.GetIgnoreUnfixed()) ||
+		(next.GetDenyUnscanned() && !old.GetDenyUnscanned()) ||
+		(next.GetDenyProjectExemptions() && !old.GetDenyProjectExemptions())
+}
+
+// coversAll reports whether each of the repository patterns is covered by one of wide.
+func coversAll(wide, patterns []string) bool {
+	return slices.Equal(wide, patterns) || !slices.ContainsFunc(patterns, func(pattern string) bool { return !policy.Covers(wide, pattern) })
 }
 
 // anyByName reports whether test is true for an entry and the entry of others with the same name, which may be nil.

@@ -2,6 +2,7 @@ package meta
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 )
 
@@ -14,6 +15,7 @@ func TestOnlyALossOfAccessIsARevocation(t *testing.T) {
 		group   = `apply_policy {revision: %d sections: "groups" policy {groups {name: "g" members: "user:ann" %s}}}`
 		gate    = `set_verdict_policy {revision: %d policy {gates {name: "g" repositories: "a/**" severity: SEVERITY_HIGH %s}}}`
 		signed  = `set_project_policy {project: "a" revision: %d policy {` + twoSigners + `requirements {name: "r" repositories: "a/**" %s}}}`
+		denying = `set_verdict_policy {revision: %d policy {gates {name: "g" repositories: "a/**" refuse_pulls: true severity: %s}}}`
 		exempt  = `set_exemption {exemption {name: "e" repositories: "a/**" id: "CVE-1" reason: "r" until: %[2]s}}`
 	)
 	// The change from wide to narrow is a revocation, and the opposite change is not.
@@ -29,6 +31,16 @@ func TestOnlyALossOfAccessIsARevocation(t *testing.T) {
 		{group, `members: "user:ben"`, ``},
 		{gate, ``, `refuse_pulls: true`},
 		{signed, `signers: "ci"`, `signers: "ci" refuse_pulls: true`},
+		{denying, `SEVERITY_HIGH`, `SEVERITY_LOW`},
+		{denying, `SEVERITY_HIGH grace_days: 1`, `SEVERITY_HIGH`},
+		{denying, `SEVERITY_HIGH ignore_unfixed: true`, `SEVERITY_HIGH`},
+		{denying, `SEVERITY_HIGH tags: "prod"`, `SEVERITY_HIGH`},
+		{denying, `SEVERITY_HIGH`, `SEVERITY_HIGH repositories: "b/**"`},
+		{denying, `SEVERITY_HIGH`, `SEVERITY_HIGH deny_unscanned: true`},
+		{denying, `SEVERITY_HIGH`, `SEVERITY_HIGH deny_project_exemptions: true`},
+		{signed, `signers: ["ci", "qa"] refuse_pulls: true`, `signers: "ci" refuse_pulls: true`},
+		{signed, `signers: ["ci", "qa"] refuse_pulls: true`, `signers: ["ci", "qa"] all: true refuse_pulls: true`},
+		{signed, `signers: "ci" all: true refuse_pulls: true`, `signers: ["ci", "qa"] all: true refuse_pulls: true`},
 		{exempt, fmt.Sprint(2 * hour), fmt.Sprint(hour)},
 		{exempt, fmt.Sprint(hour), "0"},
 	} {
@@ -45,7 +57,8 @@ func TestOnlyALossOfAccessIsARevocation(t *testing.T) {
 			v := l.View()
 			clock, _, err := v.Timelines()
 			v.Close()
-			if revokes := clock.GetRevokedWallTime() != before; err != nil || revokes != (step == 1) {
+			want := step == 1 || (step == 0 && strings.Contains(command, "refuse_pulls"))
+			if revokes := clock.GetRevokedWallTime() != before; err != nil || revokes != want {
 				t.Errorf("step %d: %s: got %v, %v", step, command, revokes, err)
 			}
 			before = clock.GetRevokedWallTime()
