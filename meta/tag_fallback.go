@@ -46,11 +46,16 @@ func (r *rows) isTagged(repository string, d Digest) bool {
 	return slices.ContainsFunc(r.tagsOf(repository, d, 2), func(tag string) bool { return !isSelfTag(tag, d) })
 }
 
-// keepingTag returns a tag that keeps a manifest from cleanup, or "". From version 12 on, an unprotected self tag is deleted with its
+// TagKeeps reports whether a tag of the manifest d keeps it from cleanup. From version 12 on, an unprotected self tag is deleted with its
 // image, like any fallback tag. It still prevents garbage collection, because it may be the only tag that the image was given.
+func (a Access) TagKeeps(repository, tag string, d Digest) bool {
+	return !isSelfTag(tag, d) || a.system.GetVersion() < version12 || deletionProtection(a.rules, repository, tag) != ""
+}
+
+// keepingTag returns a tag that keeps a manifest from cleanup, or "".
 func (a Access) keepingTag(repository string, d Digest) string {
 	for _, tag := range a.r.tagsOf(repository, d, 2) {
-		if !isSelfTag(tag, d) || a.system.GetVersion() < version12 || deletionProtection(a.rules, repository, tag) != "" {
+		if a.TagKeeps(repository, tag, d) {
 			return tag
 		}
 	}

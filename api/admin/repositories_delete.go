@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/pontoon-registry/pontoon/meta"
@@ -147,7 +146,7 @@ func (r *repositoryService) RemoveTag(ctx context.Context, req *adminv1.RemoveTa
 		d := meta.Digest(row.GetDigest())
 		out.RemainingTags, err = otherTags(v.View, req.GetRepository(), req.GetTag(), d)
 		out.RemainingTags = slices.DeleteFunc(out.RemainingTags, func(tag string) bool {
-			return req.GetForEver() && v.isErasedWithImage(req.GetRepository(), tag, d)
+			return req.GetForEver() && !v.Access().TagKeeps(req.GetRepository(), tag, d)
 		})
 		return err
 	})
@@ -158,14 +157,6 @@ func (r *repositoryService) RemoveTag(ctx context.Context, req *adminv1.RemoveTa
 		Repository: req.GetRepository(), Tag: req.GetTag(), Condition: condition, ForEver: req.GetForEver(), Seen: req.GetSeen(),
 	}}}
 	return out, r.deleteImage(ctx, c, out.GetTag().GetDigest(), req.GetPreview(), out.GetErasure())
-}
-
-// isErasedWithImage reports whether a tag is an image's unprotected tag sha256-DIGEST, which does not keep the image from version 12 on.
-func (v callerView) isErasedWithImage(repository, tag string, d meta.Digest) bool {
-	if tag != strings.Replace(d.String(), ":", "-", 1) || v.Access().Identities() != nil {
-		return false
-	}
-	return !slices.ContainsFunc(v.rules().Protections(repository, tag), func(p *metav1.Protection) bool { return len(p.GetDelete()) > 0 })
 }
 
 // otherTags returns the tags of a manifest except tag.
