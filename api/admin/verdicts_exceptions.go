@@ -116,7 +116,13 @@ func (s verdictService) SetRevocation(ctx context.Context, req *adminv1.SetRevoc
 	}
 	c := &metav1.Command{Kind: &metav1.Command_SetRevocation{SetRevocation: &metav1.SetRevocation{Revocation: row, Lift: req.GetLift()}}}
 	out := &adminv1.SetRevocationResponse{}
-	err = s.prepareException(ctx, c, row.GetRepositories(), image, &row.Id, func(callerView) { out.Revocation = revocationOf(row) })
+	err = s.prepareException(ctx, c, row.GetRepositories(), image, &row.Id, func(v callerView) {
+		out.Revocation = revocationOf(row)
+		if !req.GetLift() && v.Access().Identities() != nil { // below command version 12
+			out.Warnings = []string{"until the upgrade is finalized, revoked images are still replicated, and their platforms and " +
+				"former releases can be pulled by digest: upgrade all nodes, and run `pontoon cluster finalize`"}
+		}
+	})
 	if err == nil {
 		_, err = propose(ctx, s.ledger, c)
 	}

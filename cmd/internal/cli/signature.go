@@ -70,7 +70,8 @@ func (a *app) withRevocationRequest(req *adminv1.SetRevocationRequest, cmd *cobr
 		if err != nil {
 			return err
 		}
-		if !req.GetLift() {
+		verb.Warn(a.err, res.GetWarnings())
+		if !req.GetLift() && len(res.GetWarnings()) == 0 { // Nodes of earlier releases send no warnings.
 			status, _ := call(cmd.Context(), a, statusService, statusClient.GetStatus, &adminv1.GetStatusRequest{}) // may be denied
 			verb.Warn(a.err, revocationWarnings(status.GetCluster().GetVersion()))
 		}

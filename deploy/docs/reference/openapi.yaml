@@ -10950,6 +10950,10 @@ components:
       properties:
         revocation:
           $ref: '#/components/schemas/pontoon.admin.v1.Revocation'
+        warnings:
+          type: array
+          description: Limits of the effect, for example before an upgrade is finalized.
+          items: {type: string}
     pontoon.admin.v1.SetVerdictPolicyRequest:
       type: object
       properties:

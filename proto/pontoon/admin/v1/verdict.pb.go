@@ -2063,8 +2063,10 @@ func (x *SetRevocationRequest) GetLift() bool {
 }
 
 type SetRevocationResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Revocation    *Revocation            `protobuf:"bytes,1,opt,name=revocation,proto3" json:"revocation,omitempty"`
+	state      protoimpl.MessageState `protogen:"open.v1"`
+	Revocation *Revocation            `protobuf:"bytes,1,opt,name=revocation,proto3" json:"revocation,omitempty"`
+	// Limits of the effect, for example before an upgrade is finalized.
+	Warnings      []string `protobuf:"bytes,2,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2102,6 +2104,13 @@ func (*SetRevocationResponse) Descriptor() ([]byte, []int) {
 func (x *SetRevocationResponse) GetRevocation() *Revocation {
 	if x != nil {
 		return x.Revocation
+	}
+	return nil
+}
+
+func (x *SetRevocationResponse) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
 	}
 	return nil
 }
@@ -2298,11 +2307,12 @@ const file_pontoon_admin_v1_verdict_proto_rawDesc = "" +
 	"\n" +
 	"revocation\x18\x01 \x01(\v2\x1c.pontoon.admin.v1.RevocationR\n" +
 	"revocation\x12\x12\n" +
-	"\x04lift\x18\x02 \x01(\bR\x04lift\"U\n" +
+	"\x04lift\x18\x02 \x01(\bR\x04lift\"q\n" +
 	"\x15SetRevocationResponse\x12<\n" +
 	"\n" +
 	"revocation\x18\x01 \x01(\v2\x1c.pontoon.admin.v1.RevocationR\n" +
-	"revocation2\xe4\x05\n" +
+	"revocation\x12\x1a\n" +
+	"\bwarnings\x18\x02 \x03(\tR\bwarnings2\xe4\x05\n" +
 	"\x0eVerdictService\x12n\n" +
 	"\x10GetVerdictPolicy\x12).pontoon.admin.v1.GetVerdictPolicyRequest\x1a*.pontoon.admin.v1.GetVerdictPolicyResponse\"\x03\x90\x02\x01\x12i\n" +
 	"\x10SetVerdictPolicy\x12).pontoon.admin.v1.SetVerdictPolicyRequest\x1a*.pontoon.admin.v1.SetVerdictPolicyResponse\x12b\n" +
