@@ -34,6 +34,9 @@ type Inventory interface {
 	ImportedInRegion(ctx context.Context, region string) ([]string, error)
 	// BackupsInRegion reports whether the only location of the backups may be in the region's bucket or directory.
 	BackupsInRegion(ctx context.Context, region string) bool
+	// PredecessorsInRegion returns the IDs of the clusters from before a restore whose backups may need the region's store. Neither those
+	// backups nor the layers that only they need are copied between regions.
+	PredecessorsInRegion(ctx context.Context, region string) []string
 	// ArchivedOnlyInRegion counts the files of the backups and the audit archive that have not been copied from the region's store.
 	// After an error, the count covers the files that were listed.
 	ArchivedOnlyInRegion(ctx context.Context, region string) (int, error)
@@ -67,6 +70,8 @@ type regionState struct {
 	readable bool
 	// hasBackups is the result of Inventory.BackupsInRegion.
 	hasBackups bool
+	// predecessors is the result of Inventory.PredecessorsInRegion.
+	predecessors []string
 	// recordsDiffer is true if the listing has not confirmed all recorded copies.
 	recordsDiffer bool
 	version       uint32
@@ -202,6 +207,10 @@ func (s regionService) RemoveRegion(ctx context.Context, req *adminv1.RemoveRegi
 		return nil, field.See(regionConflict("region %s still has nodes (%s), which would have no store: "+
 			"remove them from the cluster first", region, strings.Join(store.GetNodes(), ", ")), "force")
 	}
+	if len(state.predecessors) > 0 && !req.GetForce() {
+		return nil, field.See(regionConflict("%s: force the removal, and keep the store while you need them",
+			earlierBackupsAtRisk(state.predecessors)), "force")
+	}
 	remaining := slices.DeleteFunc(slices.Clone(state.rows.GetStores()), func(row *metav1.RegionStore) bool {
 		return row.GetRegion() == region || row.GetState() == metav1.RegionStoreState_REGION_STORE_STATE_DRAINING
 	})
@@ -298,6 +307,10 @@ func (s regionService) preview(
 		return s.ledger.View(ctx, meta.Read{Local: true}, func(v *meta.View) error { return addImpact(impact, v, d, size) })
 	})
 	state.recordsDiffer = len(impact.GetWarnings()) > 0
+	state.predecessors = s.inventory.PredecessorsInRegion(ctx, region)
+	if len(state.predecessors) > 0 {
+		impact.Warnings = append(impact.Warnings, earlierBackupsAtRisk(state.predecessors)+": do NOT delete it while you need them")
+	}
 	state.hasBackups = s.inventory.BackupsInRegion(ctx, region)
 	if state.hasBackups {
 		impact.Warnings = append(impact.Warnings, backupsAtRisk(region)+": do NOT delete it")
@@ -309,6 +322,10 @@ func (s regionService) preview(
 			"layers that were imported in place have no copy in any region: keep the locations that `pontoon import status` shows")
 	}
 	return state, impact, err
+}
+
+func earlierBackupsAtRisk(clusters []string) string {
+	return "the backups of cluster " + strings.Join(clusters, " and ") + ", from before a restore, are not copied and may need this store"
 }
 
 func backupsAtRisk(region string) string {

@@ -102,7 +102,7 @@ func (in *Inventory) OnlyInRegion(ctx context.Context, region string, visit func
 		}
 		return visit(d, l.Size)
 	})
-	warnings = slices.Concat(warnings, in.neededByRegions(ctx, region), in.neededByPredecessors(ctx, region))
+	warnings = append(warnings, in.neededByRegions(ctx, region)...)
 	if err != nil || in.member.Regions == nil {
 		return warnings, err
 	}
@@ -132,9 +132,8 @@ func (in *Inventory) neededByRegions(ctx context.Context, region string) (warnin
 	return warnings
 }
 
-// neededByPredecessors returns warnings for the backups from before a restore. Neither they nor the layers that only they need are
-// copied between regions.
-func (in *Inventory) neededByPredecessors(ctx context.Context, region string) (warnings []string) {
+// PredecessorsInRegion implements admin.Inventory.
+func (in *Inventory) PredecessorsInRegion(ctx context.Context, region string) (clusters []string) {
 	if !in.CanReadRegion(ctx, region) {
 		return nil
 	}
@@ -145,11 +144,10 @@ func (in *Inventory) neededByPredecessors(ctx context.Context, region string) (w
 	system, _ := in.member.node.System() // Health checks report an unreadable state.
 	for _, old := range meta.RestoreSources(system) {
 		if mayHaveObjects(ctx, archive, backup.Prefix+old.GetClusterId()+"/") {
-			warnings = append(warnings, fmt.Sprintf("the backups of cluster %s, from before a restore, may need this store: "+
-				"they are not copied, so do NOT delete it while you need them", old.GetClusterId()))
+			clusters = append(clusters, old.GetClusterId())
 		}
 	}
-	return warnings
+	return clusters
 }
 
 // neededByBackups is the part of OnlyInRegion for the layers that no image uses any more.

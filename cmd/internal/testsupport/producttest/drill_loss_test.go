@@ -114,7 +114,7 @@ func (d *drill) removeRegion(ctx context.Context, region string) (bool, error) {
 		case s.GetState() == "not added":
 			return true, nil
 		default:
-			_, err = d.regions().RemoveRegion(ctx, &adminv1.RemoveRegionRequest{Region: region})
+			err = startRegionRemoval(ctx, d.regions(), region)
 		}
 	}
 	return false, unlessRefused(err)

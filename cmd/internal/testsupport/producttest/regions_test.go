@@ -2,6 +2,7 @@ package producttest
 
 import (
 	"context"
+	"strings"
 	"time"
 
 	"github.com/pontoon-registry/pontoon/cmd/internal/testsupport/producttest/model"
@@ -25,7 +26,7 @@ func regionExecutors(executors executorTable) {
 		return c.filledRegions(ctx)
 	}
 	executors["remove-region"] = func(ctx context.Context, c *call) ([]string, error) {
-		if _, err := c.regions().RemoveRegion(ctx, &adminv1.RemoveRegionRequest{Region: c.Name}); err != nil {
+		if err := startRegionRemoval(ctx, c.regions(), c.Name); err != nil {
 			return nil, err
 		}
 		return c.filledRegions(ctx)
@@ -70,4 +71,13 @@ func (c *call) filledRegions(ctx context.Context) (values []string, _ error) {
 		}
 	}
 	return values, err
+}
+
+// startRegionRemoval removes a region, and gives up the backups from before a restore.
+func startRegionRemoval(ctx context.Context, api adminv1connect.RegionServiceClient, region string) error {
+	_, err := api.RemoveRegion(ctx, &adminv1.RemoveRegionRequest{Region: region})
+	if err != nil && strings.Contains(err.Error(), "from before a restore") {
+		_, err = api.RemoveRegion(ctx, &adminv1.RemoveRegionRequest{Region: region, Force: true})
+	}
+	return err
 }
