@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
 // parseCandidates parses one member per letter: l is the leader, v a healthy voter, u an unhealthy voter, d a dead voter,
@@ -141,6 +143,17 @@ func TestCheckRemoval(t *testing.T) {
 		got := checkRemoval("n", c.before, c.left, c.healthy, c.force)
 		if (got == nil) != (c.want == "") || got != nil && !strings.Contains(got.Error(), c.want) {
 			t.Errorf("%+v: got %v", c, got)
+		}
+	}
+}
+
+func TestABrokenLinkCountsUnlessOneOfItsEndsIsRemoved(t *testing.T) {
+	members := []Member{{Node: &metav1.Node{Id: "a"}}, {Node: &metav1.Node{Id: "b"}}, {Node: &metav1.Node{Id: "c"}}}
+	for _, broken := range [][][]string{{nil, {"c"}, {"b"}}, {nil, nil, {"b"}}} {
+		for removed, want := range map[string]int{"": 2, "a": 1, "b": 2, "c": 2} {
+			if got := countConnected(members, broken, removed); got != want {
+				t.Errorf("%v without %q: got %d, want %d", broken, removed, got, want)
+			}
 		}
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 
 	"github.com/hashicorp/raft"
 
@@ -28,6 +29,14 @@ type removal struct {
 	// changing serializes membership changes on the leader. It is a channel because a change waits for the network, and
 	// simulated time (testing/synctest) does not advance while a goroutine waits for a mutex.
 	changing chan struct{}
+	// checkLinks is set by Node.SetLinkCheck, and may be nil.
+	checkLinks func(context.Context, []Member) [][]string
+}
+
+// SetLinkCheck registers a function that returns, for each of the voters, the IDs of the others that it cannot reach. A removal
+// then relies only on voters that reach each other. Call it before Run.
+func (n *Node) SetLinkCheck(check func(ctx context.Context, voters []Member) [][]string) {
+	n.removal.checkLinks = check
 }
 
 // lockChanges waits until no other membership change is running, and excludes others until unlock is called.
@@ -94,7 +103,9 @@ func (r *removal) handOver(ctx context.Context, id, spare string) error {
 // plan checks that the member can be removed safely. It returns a healthy non-voter to promote first, if there is one,
 // preferably from the member's region.
 func (r *removal) plan(ctx context.Context, id string, force bool) (spare string, err error) {
-	var left, healthy, all, up int
+	var all int
+	var healthy []Member
+	var promoted Member
 	voter := false
 	regions := r.roster.regions()
 	for _, m := range r.health.membersWithin(ctx, r.id, healthTimeout) {
@@ -103,28 +114,44 @@ func (r *removal) plan(ctx context.Context, id string, force bool) (spare string
 		case !m.Voter && !isTarget && ok && !m.leaving && !m.lacksStore:
 			closer := regions[m.GetId()] == regions[id] && regions[spare] != regions[id]
 			if spare == "" || closer {
-				spare = m.GetId()
+				spare, promoted = m.GetId(), m
 			}
 		case m.Voter:
 			all, voter = all+1, voter || isTarget
 			if ok {
-				up++
-			}
-			if !isTarget {
-				left++
-				if ok {
-					healthy++
-				}
+				healthy = append(healthy, m)
 			}
 		}
 	}
 	if !voter {
 		return "", nil
 	}
+	left := all - 1
 	if spare != "" {
-		left, healthy = left+1, healthy+1
+		promoted.Voter = true
+		left, healthy = all, append(healthy, promoted)
 	}
-	return spare, checkRemoval(id, failureTolerance(up, all), left, healthy, force)
+	broken := make([][]string, len(healthy))
+	if r.checkLinks != nil && !force {
+		broken = r.checkLinks(ctx, healthy)
+	}
+	before := failureTolerance(countConnected(healthy, broken, spare), all)
+	return spare, checkRemoval(id, before, left, countConnected(healthy, broken, id), force)
+}
+
+// countConnected counts the members, without the one with the ID except and without one end of each broken link.
+func countConnected(members []Member, broken [][]string, except string) int {
+	counted := map[string]bool{}
+	for _, m := range members {
+		counted[m.GetId()] = true
+	}
+	delete(counted, except)
+	for i, m := range members {
+		if slices.ContainsFunc(broken[i], func(id string) bool { return counted[id] }) {
+			delete(counted, m.GetId())
+		}
+	}
+	return len(counted)
 }
 
 // failureTolerance returns how many more voters may fail when up of all voters are running. It is negative without a
@@ -142,7 +169,7 @@ func checkRemoval(id string, before, left, healthy int, force bool) error {
 	case left == 0:
 		return reject("node %s is the last voter and cannot be removed; to shut the cluster down, stop its nodes", id)
 	case after < 0 && !force:
-		return reject("without node %s only %d of %d voters are reachable and have disk space, fewer than a majority: "+
+		return reject("without node %s only %d of %d voters are reachable from each other and have disk space, fewer than a majority: "+
 			"writes would stop; repair the others first, or force the removal", id, healthy, left).See("force")
 	case before > 0 && after == 0 && !force:
 		return reject("without node %s the cluster tolerates no further voter failure (%d voters are left): "+

@@ -113,7 +113,10 @@ func isDispensable(self *adminv1.Member, status *adminv1.GetStatusResponse) bool
 	var others int32
 	for _, m := range status.GetMembers() {
 		follows := m.GetReachable() && m.GetLastContact() != nil && m.GetLastContact().AsDuration() <= maxLeaderSilence
-		if m != self && m.GetVoter() && follows {
+		// A wrong store on several nodes is repaired by restarting them, and does not affect their votes. A full disk does.
+		sharesProblem := m.GetWriteProblem() == self.GetWriteProblem() && !m.GetDisk().GetLow()
+		votes := m.GetVoter() && (m.GetWriteProblem() == "" || sharesProblem)
+		if m != self && votes && follows {
 			others++
 		}
 	}

@@ -25,7 +25,7 @@ func (p isolatedPeer) Invoke(ctx context.Context, method string, req, res any, o
 	return err
 }
 
-func TestABrokenLinkLowersTheToleranceMetric(t *testing.T) {
+func TestABrokenLinkLowersTheToleranceAndPreventsALeave(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts nodes: make test has it")
 	}
@@ -59,5 +59,10 @@ func TestABrokenLinkLowersTheToleranceMetric(t *testing.T) {
 	broken.Store(true)
 	for _, r := range nodes {
 		waitFor(t, "no node may fail", func() bool { return r.nodeStats().FailureTolerance == 0 })
+	}
+	for _, r := range nodes {
+		if err := r.node.PrepareLeave(t.Context(), false, nil); err == nil || !strings.Contains(err.Error(), "writes would stop") {
+			t.Errorf("a leave returned %v", err)
+		}
 	}
 }

@@ -39,6 +39,9 @@ func (r *registry) openStatus(context.Context) error {
 		cfg: r.cfg, process: r.process, node: r.node, pause: r.pause(), jobs: jobs.NewNode(r.cfg, r.node, &r.jobs.health),
 		listener: &r.listener, storage: r.storage, checks: r.checks, fleet: r.agents.fleet, draining: r.shutdown.draining,
 	}
+	r.node.SetLinkCheck(func(ctx context.Context, voters []cluster.Member) [][]string {
+		return r.status.jobs.BrokenLinks(ctx, membersToProto(voters))
+	})
 	return r.status.jobs.Register(r.node, r.metrics, scrapeTimeout)
 }
 
