@@ -138,6 +138,9 @@ func (p lossProof) cause(claim lossClaim, lostNode int) error {
 	}
 	switch kind {
 	case "node":
+		// Real survivors keep their store. Its heads name that path, so the nodes would reject this copy if it lacks layers.
+		store = maps.Clone(store)
+		maps.DeleteFunc(store, func(name string, _ treeEntry) bool { return strings.Contains(name, "pontoon-head/") })
 		return p.loseNode(p.newSite(kind, len(p.image.data), store, replica), lostNode)
 	case "disks":
 		return p.restore(p.newSite(kind, 1, store, replica))
