@@ -261,7 +261,7 @@ func (w *Watch) Look(ctx context.Context) error {
 		return err
 	}
 	w.checkedSwitches.Store(local.switches)
-	return nil
+	return w.Verified()
 }
 
 // check records the result for an observation of the marker.
@@ -275,8 +275,9 @@ func (w *Watch) check(ctx context.Context, ours []string, local Sight) error {
 		w.setResult(checkResult{problem: problem})
 		return nil
 	}
+	var result checkResult
 	if marked {
-		result, err := w.checkMarked(ctx, local, layers)
+		result, err = w.checkMarked(ctx, local, layers)
 		if err != nil {
 			return err
 		}
@@ -286,7 +287,7 @@ func (w *Watch) check(ctx context.Context, ours []string, local Sight) error {
 		}
 	}
 	if marked && (len(layers) == 0 || layers[0].key == w.lastFoundKey) {
-		w.setResult(checkResult{})
+		w.setResult(result)
 		return nil
 	}
 	if marked {
@@ -303,10 +304,10 @@ func (w *Watch) check(ctx context.Context, ours []string, local Sight) error {
 	}
 	if marked && local.sizes[0] == layers[0].size {
 		w.lastFoundKey = layers[0].key
-		w.setResult(checkResult{})
+		w.setResult(result)
 		return nil
 	}
-	return w.compareWithPeers(ctx, ours, local, layers, keys)
+	return w.compareWithPeers(ctx, ours, local, layers, keys, result.unverified)
 }
 
 // checkMarked returns a problem for a store that is wrong although it has the cluster's marker.
@@ -337,7 +338,7 @@ func (w *Watch) isOutdated(ctx context.Context) bool {
 const newStoreAdvice = " If the old store is permanently lost and this store replaces it, run: pontoon gc take-ownership --new-store"
 
 // compareWithPeers asks the other members about the marker and layers that this node lacks, and records the result.
-func (w *Watch) compareWithPeers(ctx context.Context, ours []string, local Sight, layers []Layer, keys []string) error {
+func (w *Watch) compareWithPeers(ctx context.Context, ours []string, local Sight, layers []Layer, keys []string, unverified error) error {
 	var others []Sight
 	if w.cluster.Others != nil {
 		others = w.cluster.Others(ctx, keys)
@@ -381,6 +382,7 @@ func (w *Watch) compareWithPeers(ctx context.Context, ours []string, local Sight
 			return err
 		}
 	}
+	result.unverified = unverified
 	w.setResult(result)
 	return nil
 }
@@ -471,6 +473,9 @@ func (w *Watch) sizes(ctx context.Context, keys []string) ([]int64, error) {
 // Elsewhere returns an error if this node lacks an object that another node has with the right size. Such an object must
 // not be marked lost (BLOB-7).
 func (w *Watch) Elsewhere(ctx context.Context, key string, size int64) error {
+	if err := w.Verified(); err != nil {
+		return err
+	}
 	local, err := w.sizes(ctx, []string{key})
 	if err != nil {
 		return err

@@ -28,7 +28,7 @@ func (w *Watch) Ready(context.Context) error {
 	return errors.New("checking that the store holds the cluster's layers")
 }
 
-// Admit returns nil if layers may be written to and read from the store. Its error is meant for clients and does not
+// Admit returns nil if layers may be read from the store. Its error is meant for clients and does not
 // reveal the store's location.
 func (w *Watch) Admit(ctx context.Context) error {
 	known := w.lastResult.Load()
@@ -50,6 +50,15 @@ func (w *Watch) Admit(ctx context.Context) error {
 	return meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_STORE,
 		"this node's store does not hold the cluster's layers: %s Try another node, or run `pontoon status` on this node for details",
 		w.store.Load().Hint)
+}
+
+// AdmitWrite is like Admit, for writes. A layer that is written to a copy of the store would be missing in the original.
+func (w *Watch) AdmitWrite(ctx context.Context) error {
+	if err := w.Admit(ctx); err != nil || w.Verified() == nil {
+		return err
+	}
+	return meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_STORE,
+		"this node cannot list its store to check that it is not a copy: try another node, or run `pontoon status` for details")
 }
 
 // checkNotSwitched returns an error if the store uses another directory than the checked one. That may be an empty mount point.

@@ -19,16 +19,29 @@ func (w *Watch) AcceptCopy() {
 	w.accepted = w.store.Load().Place
 }
 
+// Verified returns an error while the store may be a copy, because it could not be listed.
+func (w *Watch) Verified() error {
+	if known := w.lastResult.Load(); known != nil {
+		return known.unverified
+	}
+	return nil
+}
+
 // checkCopy examines a store that has the cluster's marker. If the cluster last wrote to it under another name, it is the same
 // store, a moved one or a copy. Only a copy is rejected: another node still uses the original, or it lacks later layers.
 func (w *Watch) checkCopy(ctx context.Context, local Sight, layers []Layer) (result checkResult, err error) {
 	if w.cluster.LastWrite == nil || w.accepted == local.store {
 		return result, nil
 	}
-	listCtx, cancel := context.WithTimeout(ctx, firstCheckTimeout-followTimeout)
+	timeout := firstCheckTimeout - followTimeout
+	if w.lastResult.Load() != nil { // Pulls no longer wait for this check.
+		timeout = checkTimeout - firstCheckTimeout
+	}
+	listCtx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	original, index, err := w.cluster.LastWrite(listCtx)
 	if err != nil && w.Problem() == "" && time.Since(w.began) >= peerGracePeriod {
+		result.unverified = fmt.Errorf("pushes are rejected until a listing shows that %s is not a copy: %w", local.store, err)
 		return result, nil // Pulls must not depend on a listing. The next check repeats it.
 	}
 	if original != "" && original != local.store {

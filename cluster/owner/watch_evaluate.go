@@ -36,6 +36,8 @@ type checkResult struct {
 	alone bool
 	// silent is true if a member that did not respond could change the result.
 	silent bool
+	// unverified is the error that has prevented the check for a copy. The store may then be read, but not written.
+	unverified error
 }
 
 // evaluateStore decides whether this node has the right store. The first matching rule applies:

@@ -65,3 +65,29 @@ func TestAReplacedDirectoryAdmitsNothingUntilItIsChecked(t *testing.T) {
 		}
 	}
 }
+
+func TestAStoreThatCannotBeListedAcceptsOnlyReads(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		objects, listErr := newWeakStore(false, false), errors.New("slow down")
+		mustBootstrap(t, objects.open(newLocation("here")), "one")
+		w := NewWatch(Store{Objects: objects, Place: "here", Heard: func(error) {}, NoBucket: func(error) bool { return false }}, Cluster{
+			Ours:   func() ([]string, error) { return []string{"one"}, nil },
+			Layers: func(context.Context) ([]Layer, error) { return nil, nil },
+			LastWrite: func(ctx context.Context) (string, uint64, error) {
+				<-time.After(peerGracePeriod)
+				return "here", 1, errors.Join(listErr, ctx.Err())
+			},
+		}, slog.New(slog.DiscardHandler))
+		ctx := t.Context()
+		if err := w.Look(ctx); !errors.Is(err, listErr) {
+			t.Fatalf("the check returned %v", err)
+		}
+		if read, write, lost := w.Admit(ctx), w.AdmitWrite(ctx), w.Elsewhere(ctx, "key", 1); read != nil || write == nil || lost == nil {
+			t.Errorf("read: %v, write: %v, mark as lost: %v", read, write, lost)
+		}
+		listErr = nil
+		if err := errors.Join(w.Look(ctx), w.AdmitWrite(ctx)); err != nil {
+			t.Errorf("after a slow listing: %v", err)
+		}
+	})
+}

@@ -56,7 +56,7 @@ func (m *Member) openBackups(ctx context.Context, release string) error {
 		return err
 	}
 	if m.Stores.HasReplica() && location.Archive != nil && BackupsFollowLayers(m.cfg) {
-		second := withChecks(m.Stores.Second.Archive, m.Identity.Right)
+		second := withChecks(m.Stores.Second.Archive, m.Identity.Right, m.Identity.Verified)
 		both := byRole[blobs.Archive]{m.Stores, location.Archive, second}
 		location.Archive = &selectedArchive{func() (blobs.Archive, error) { return both.get(), nil }}
 		location.description = "the primary store"

@@ -44,7 +44,7 @@ func openBackupLocation(
 		}
 		archive := blobs.RetryArchive(b.Archive, w)
 		if where.SameBucket(c.Storage) {
-			archive = withChecks(archive, identity.Right)
+			archive = withChecks(archive, identity.Right, identity.Verified)
 		}
 		return backupLocation{Archive: archive, description: where.Description(), close: b.Close, bucket: b}, nil
 	}
@@ -57,7 +57,7 @@ func openBackupLocation(
 	reopen := func() error { _, err := s.Follow(); return err }
 	archive := withChecks(s.Archive(), reopen)
 	if sharesLayerDir {
-		archive = withChecks(s.Archive(), reopen, identity.Right)
+		archive = withChecks(s.Archive(), reopen, identity.Right, identity.Verified)
 	}
 	return backupLocation{Archive: blobs.RetryArchive(archive, w), description: "directory " + dir, close: s.Close}, nil
 }

@@ -32,6 +32,7 @@ func (m *Member) ConfigureScans(c *scan.Config) {
 func (m *Member) storeForClients(injector *faults.Faults) blobs.Store {
 	return m.Stores.primaryBlobs(func(s *Store) blobs.Store {
 		c := clientConfig{faults: injector, tracing: m.Stores.options.Tracing, admit: m.Identity.Admit, explain: s.explain}
+		c.admitWrite = m.Identity.AdmitWrite
 		if m.Regions != nil {
 			c.fallback = m.Regions.Fallback
 		} else if m.Stores.HasReplica() {

@@ -16,14 +16,14 @@ import (
 // temporary unavailability and not as internal errors, because an operator can fix them.
 type guardedStore struct {
 	blobs.Store
-	admit   func(context.Context) error
-	explain func(error) string
+	admit, admitWrite func(context.Context) error
+	explain           func(error) string
 }
 
 // checkAllowed returns an error if this node must not use the store now. blobs.ErrRefused marks it as a call that was
 // never sent.
-func (s *guardedStore) checkAllowed(ctx context.Context) error {
-	if err := s.admit(ctx); err != nil {
+func checkAllowed(ctx context.Context, admit func(context.Context) error) error {
+	if err := admit(ctx); err != nil {
 		return fmt.Errorf("%w: %w: %w", err, blobs.ErrRefused, blobs.ErrUnavailable)
 	}
 	return nil
@@ -43,7 +43,7 @@ var errStoreRejects = meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN
 
 // Open implements blobs.Store.
 func (s *guardedStore) Open(ctx context.Context, key string, offset, length int64) (io.ReadCloser, error) {
-	if err := s.checkAllowed(ctx); err != nil {
+	if err := checkAllowed(ctx, s.admit); err != nil {
 		return nil, err
 	}
 	r, err := s.Store.Open(ctx, key, offset, length)
@@ -52,7 +52,7 @@ func (s *guardedStore) Open(ctx context.Context, key string, offset, length int6
 
 // Stat implements blobs.Store.
 func (s *guardedStore) Stat(ctx context.Context, key string) (int64, error) {
-	if err := s.checkAllowed(ctx); err != nil {
+	if err := checkAllowed(ctx, s.admit); err != nil {
 		return 0, err
 	}
 	size, err := s.Store.Stat(ctx, key)
@@ -61,7 +61,7 @@ func (s *guardedStore) Stat(ctx context.Context, key string) (int64, error) {
 
 // Writer implements blobs.Store.
 func (s *guardedStore) Writer(ctx context.Context, a blobs.Attempt) (blobs.Writer, error) {
-	if err := s.checkAllowed(ctx); err != nil {
+	if err := checkAllowed(ctx, s.admitWrite); err != nil {
 		return nil, err
 	}
 	w, err := s.Store.Writer(ctx, a)
@@ -73,7 +73,7 @@ func (s *guardedStore) Writer(ctx context.Context, a blobs.Attempt) (blobs.Write
 
 // Finish implements blobs.Store.
 func (s *guardedStore) Finish(ctx context.Context, attempt blobs.Name, p blobs.Progress) (blobs.Finished, error) {
-	if err := s.checkAllowed(ctx); err != nil {
+	if err := checkAllowed(ctx, s.admitWrite); err != nil {
 		return blobs.Finished{}, err
 	}
 	f, err := s.Store.Finish(ctx, attempt, p)
@@ -83,7 +83,7 @@ func (s *guardedStore) Finish(ctx context.Context, attempt blobs.Name, p blobs.P
 // Presign implements blobs.Store. It is guarded too, because a client that is redirected to the wrong store would not
 // find the layer.
 func (s *guardedStore) Presign(ctx context.Context, key string, lifetime time.Duration) (string, error) {
-	if err := s.checkAllowed(ctx); err != nil {
+	if err := checkAllowed(ctx, s.admit); err != nil {
 		return "", err
 	}
 	return s.Store.Presign(ctx, key, lifetime)
@@ -110,7 +110,7 @@ func (w *guardedWriter) Save(ctx context.Context) (blobs.Progress, error) {
 
 // Close implements blobs.Writer. It checks the store again, because the caller records the returned progress as stored.
 func (w *guardedWriter) Close(ctx context.Context) (blobs.Progress, error) {
-	if err := w.store.checkAllowed(ctx); err != nil {
+	if err := checkAllowed(ctx, w.store.admitWrite); err != nil {
 		w.Abandon()
 		return blobs.Progress{}, err
 	}

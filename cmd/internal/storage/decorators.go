@@ -39,6 +39,8 @@ type clientConfig struct {
 	admit    func(context.Context) error
 	explain  func(error) string
 	fallback func(blobs.Store) blobs.Store
+	// admitWrite replaces admit for writes, unless it is nil.
+	admitWrite func(context.Context) error
 }
 
 // stack is a driver with its decorators.
@@ -69,9 +71,12 @@ func decorate(s blobs.Store, c stackConfig) stack {
 	}
 
 	forClients := func(c clientConfig) blobs.Store {
-		client := c.faults.Store("store", s)               // Injects faults in test builds.
-		client = c.tracing.Store(client)                   // Records spans.
-		client = &guardedStore{client, c.admit, c.explain} // Rejects transfers while this is not the cluster's store.
+		if c.admitWrite == nil {
+			c.admitWrite = c.admit
+		}
+		client := c.faults.Store("store", s)                             // Injects faults in test builds.
+		client = c.tracing.Store(client)                                 // Records spans.
+		client = &guardedStore{client, c.admit, c.admitWrite, c.explain} // Rejects transfers while this is not the cluster's store.
 		if c.fallback != nil {
 			client = c.fallback(client) // Reads from the replica or another region, also if the guard rejects the read.
 		}

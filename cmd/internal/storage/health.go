@@ -1,6 +1,7 @@
 package storage
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -26,12 +27,17 @@ import (
 //	                          └► accepted: unhealthy only after maxRejections rejected requests in a row
 //
 // A store or proxy may reject only large or multipart uploads. An accepted write that is smaller than a rejected one therefore
-// counts only as much as the probe.
+// counts only as much as the probe. A large test upload then keeps the problem current, because an unready node gets no pushes.
 type storeHealth struct {
 	explain func(error) string
 	// probe checks that a push could write; see Store.probeWrite.
 	probe func(context.Context) error
-	log   *slog.Logger
+	// probeUpload checks that the store accepts a large layer, and lastUploadProbe is when run last called it.
+	probeUpload     func(context.Context) error
+	lastUploadProbe time.Time
+	// askedByPeer is set when another node, whose writes fail, compares itself with this node.
+	askedByPeer atomic.Bool
+	log         *slog.Logger
 	// wake signals run to probe immediately.
 	wake      chan struct{}
 	isReplica atomic.Bool
@@ -39,13 +45,14 @@ type storeHealth struct {
 
 	mu            sync.Mutex // guards the fields below
 	writes, reads accessHealth
+	largeWrites   accessHealth // the result of probeUpload
 	// fixedCredentials explains why SIGHUP cannot load new credentials. It is empty if SIGHUP can.
 	fixedCredentials string
 }
 
 // accessHealth is the health of either reads or writes.
 type accessHealth struct {
-	// name is "reads" or "writes".
+	// name is "reads", "writes" or "large layers".
 	name string
 	// problem explains why the store rejects requests and what to do. It is empty while the store is healthy.
 	problem string
@@ -72,6 +79,8 @@ const (
 	observationTTL = 30 * time.Second
 	// probeInterval is how often a store that rejects writes is probed.
 	probeInterval = 5 * time.Second
+	// peerUploadInterval limits the test uploads of a healthy node, because a versioned bucket keeps them.
+	peerUploadInterval = 10 * time.Minute
 )
 
 func newStoreHealth(explain func(error) string, log *slog.Logger) *storeHealth {
@@ -81,6 +90,9 @@ func newStoreHealth(explain func(error) string, log *slog.Logger) *storeHealth {
 		wake:    make(chan struct{}, 1),
 		writes:  accessHealth{name: "writes"},
 		reads:   accessHealth{name: "reads"},
+
+		largeWrites: accessHealth{name: "large layers"},
+		probeUpload: alwaysOK,
 	}
 }
 
@@ -179,7 +191,7 @@ func (h *storeHealth) jobProblem(context.Context) error {
 func (h *storeHealth) problem() string {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	for _, access := range []accessHealth{h.writes, h.reads} {
+	for _, access := range []accessHealth{h.writes, h.largeWrites, h.reads} {
 		if access.problem != "" {
 			text := fmt.Sprintf("it rejects %s: %s", access.name, access.problem)
 			if h.fixedCredentials != "" {
@@ -201,11 +213,11 @@ func (h *storeHealth) rejectedWrite() error {
 	return nil
 }
 
-// probeError returns the error of the last write probe, unless a write has succeeded since.
+// probeError returns the error of the last write probe, unless a write has succeeded since, or that of the last test upload.
 func (h *storeHealth) probeError() error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return h.writes.probeErr
+	return cmp.Or(h.writes.probeErr, h.largeWrites.probeErr)
 }
 
 // SetFixedCredentials records why SIGHUP cannot load new credentials, for the advice in the store's health check.
@@ -232,6 +244,9 @@ func (h *storeHealth) run(ctx context.Context) error {
 		}
 		if woken || h.probeDue() {
 			h.runProbe(ctx)
+		}
+		if h.uploadProbeDue(h.askedByPeer.Swap(false)) {
+			h.runUploadProbe(ctx)
 		}
 	}
 }
@@ -269,4 +284,42 @@ func (h *storeHealth) runProbe(ctx context.Context) {
 	if access := &h.reads; access.problem != "" && time.Since(access.lastRejection) >= observationTTL {
 		h.setHealthy(access)
 	}
+}
+
+// probeForPeer runs the probe for a node whose writes fail. It also requests a test upload, so that the other node stays ready if
+// the store rejects the large layers of all nodes.
+func (h *storeHealth) probeForPeer(ctx context.Context) error {
+	err := h.probe(ctx)
+	h.askedByPeer.Store(err == nil)
+	return err
+}
+
+// uploadProbeDue reports whether the store accepts the probe, but may reject large layers.
+func (h *storeHealth) uploadProbeDue(askedByPeer bool) bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	switch {
+	case h.writes.probeErr != nil:
+		return false
+	case h.writes.rejections > 0, h.largeWrites.problem != "":
+		return time.Since(h.lastUploadProbe) >= observationTTL
+	}
+	return askedByPeer && time.Since(h.lastUploadProbe) >= peerUploadInterval
+}
+
+// runUploadProbe runs the test upload and records its outcome. Only a rejection counts, because a slow link may cause a timeout.
+func (h *storeHealth) runUploadProbe(ctx context.Context) {
+	health.Progress(ctx)
+	ctx, cancel := context.WithTimeout(ctx, storeRequestTimeout)
+	defer cancel()
+	h.lastUploadProbe = time.Now()
+	err := h.probeUpload(ctx)
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if err == nil || h.explain(err) == "" {
+		h.setHealthy(&h.largeWrites)
+		return
+	}
+	h.largeWrites.probeErr = err
+	h.setUnhealthy(&h.largeWrites, h.explain(err), err)
 }

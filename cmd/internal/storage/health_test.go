@@ -23,6 +23,9 @@ type healthFixture struct {
 	*storeHealth
 	forbidden atomic.Bool
 	probes    atomic.Int64
+	// tooLarge makes the test uploads fail, and uploads counts them.
+	tooLarge atomic.Bool
+	uploads  atomic.Int64
 }
 
 func newHealthFixture(t *testing.T) *healthFixture {
@@ -35,6 +38,13 @@ func newHealthFixture(t *testing.T) *healthFixture {
 	p.probe = func(context.Context) error {
 		p.probes.Add(1)
 		if p.forbidden.Load() {
+			return errForbidden
+		}
+		return nil
+	}
+	p.probeUpload = func(context.Context) error {
+		p.uploads.Add(1)
+		if p.tooLarge.Load() {
 			return errForbidden
 		}
 		return nil
@@ -218,5 +228,32 @@ func TestAProblemNamesTheVariableThatOverridesTheKeys(t *testing.T) {
 		if got := s.health.problem(); strings.Contains(got, want) != strings.Contains(name, "S3") {
 			t.Errorf("%s: status says %q", variable, got)
 		}
+	}
+}
+
+func TestRejectedLargeLayersFailTheProbeUntilTheRepair(t *testing.T) {
+	for _, cause := range []string{"push", "peer"} {
+		synctest.Test(t, func(t *testing.T) {
+			p := newHealthFixture(t)
+			p.tooLarge.Store(true)
+			if cause == "push" {
+				p.Observe(blobs.Call{Action: "close", UploadSize: 9 << 20, Err: errForbidden})
+			} else {
+				p.probeForPeer(t.Context())
+			}
+			time.Sleep(time.Hour)
+			p.Observe(blobs.Call{Action: "finish", UploadSize: 1})
+			p.checkProblem(t, cause, "it rejects large layers")
+			rejected := p.probeError()
+			p.tooLarge.Store(false)
+			time.Sleep(observationTTL + probeInterval)
+			p.checkProblem(t, "after the repair", "")
+			p.uploads.Store(0)
+			p.probeForPeer(t.Context())
+			time.Sleep(time.Hour)
+			if rejected == nil || p.probeError() != nil || p.uploads.Load() > 0 {
+				t.Errorf("%s: got %v, and then %v and %d more uploads", cause, rejected, p.probeError(), p.uploads.Load())
+			}
+		})
 	}
 }

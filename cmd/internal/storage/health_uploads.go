@@ -5,6 +5,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"io"
 	"strings"
 	"sync"
 	"time"
@@ -58,12 +59,17 @@ func (h *uploadHealth) problem() error {
 
 // retestUploads writes an object next to the layers after a failed upload, so that no push has to test the store.
 func (s *Store) retestUploads(ctx context.Context, epoch string) {
-	if s.uploads.problem() == nil {
-		return
-	}
-	key := blobs.Name{Epoch: epoch, Upload: strings.ToLower(rand.Text()), Attempt: "probe"}.Key(0)
-	if err := s.Keys.PutKey(ctx, key, retestSize, strings.NewReader(strings.Repeat("0", retestSize))); err == nil {
+	if s.uploads.problem() != nil && s.writeTestLayer(ctx, epoch, retestSize) == nil {
 		s.uploads.Observe(blobs.Call{Action: "finish", UploadSize: retestSize})
+	}
+}
+
+// writeTestLayer writes an object of size bytes next to the layers, and deletes it.
+func (s *Store) writeTestLayer(ctx context.Context, epoch string, size int64) error {
+	key := blobs.Name{Epoch: epoch, Upload: strings.ToLower(rand.Text()), Attempt: "probe"}.Key(0)
+	err := s.Keys.PutKey(ctx, key, size, io.LimitReader(rand.Reader, size))
+	if err == nil {
 		_ = s.Blobs.Delete(ctx, key) // Garbage collection finds a leftover.
 	}
+	return err
 }

@@ -107,7 +107,7 @@ func (s *Store) ownerStore() owner.Store {
 		Blobs: s.Blobs, Keys: s.Keys, Objects: s.driverObjects, Markers: s.Objects, Place: s.Location, Ask: s.question, Hint: s.hint,
 		NoBucket: func(err error) bool { return errors.Is(err, s3.ErrNoBucket) },
 		Heard:    func(err error) { s.health.record(&s.health.reads, err) },
-		TryWrite: func(ctx context.Context) error { return s.health.probe(ctx) },
+		TryWrite: s.health.probeForPeer,
 		WriteErr: s.health.probeError,
 		Refused: func() error {
 			if s.RejectsRequests() {

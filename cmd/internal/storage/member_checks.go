@@ -37,7 +37,7 @@ func (m *Member) probeStore(ctx context.Context, s *Store) error {
 	if s != m.Stores.Primary() {
 		return nil // The jobs of the replica and the regions report their own errors.
 	}
-	if err := m.Identity.Admit(ctx); err != nil {
+	if err := m.Identity.AdmitWrite(ctx); err != nil {
 		return err
 	}
 	system, err := m.node.System()
@@ -45,6 +45,18 @@ func (m *Member) probeStore(ctx context.Context, s *Store) error {
 		return err
 	}
 	return m.Stores.Primary().probeWrite(ctx, system.GetEpoch())
+}
+
+// probeUpload checks that the primary bucket accepts a layer of more than one part.
+func (m *Member) probeUpload(ctx context.Context, s *Store) error {
+	if s != m.Stores.Primary() || s.bucket == nil || m.cfg.ReadOnly() != nil {
+		return nil
+	}
+	system, err := m.node.System()
+	if err != nil {
+		return err
+	}
+	return s.writeTestLayer(ctx, system.GetEpoch(), s.Blobs.Boundary(0)+1)
 }
 
 // AdmitScrub returns an error while this node's store is not the cluster's. Unlike the error for clients, it has the details.

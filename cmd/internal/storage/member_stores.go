@@ -35,7 +35,7 @@ func (m *Member) allStores(ctx context.Context) (all []listedStore) {
 		return all
 	}
 	roles := m.Stores.Roles()
-	all = []listedStore{{store: roles.Primary, role: succession.Primary, admit: m.Identity.Admit}}
+	all = []listedStore{{store: roles.Primary, role: succession.Primary, admit: m.Identity.AdmitWrite}} // A new head would hide a copy.
 	if roles.Replica != nil {
 		all = append(all, listedStore{store: roles.Replica, role: succession.Replica, admit: roles.Replica.CheckMounted})
 	}

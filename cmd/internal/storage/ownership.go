@@ -46,6 +46,7 @@ func (m *Member) openOwnership() {
 	m.Owner, m.Identity = o, o.storeIdentity
 	for _, s := range m.Stores.all {
 		s.health.probe = func(ctx context.Context) error { return m.probeStore(ctx, s) }
+		s.health.probeUpload = func(ctx context.Context) error { return m.probeUpload(ctx, s) }
 	}
 }
 

@@ -169,7 +169,7 @@ func (m *Member) admitWrite(ctx context.Context) error {
 	if _, found := m.substituteStore(ctx); found {
 		return nil
 	}
-	return m.Identity.Admit(ctx)
+	return m.Identity.AdmitWrite(ctx)
 }
 
 // jobStore is this node's store for the jobs that write layers. It uses the substituteStore while there is one. A write fails if
