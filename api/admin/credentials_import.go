@@ -237,7 +237,7 @@ func (j credentialImport) command(ctx context.Context, changes ...*metav1.Creden
 // plan reports the outcomes of the changes, and returns the changes that have an effect.
 func (j *credentialImport) plan(ctx context.Context, v callerView, all []*metav1.CredentialChange) ([]*metav1.CredentialChange, error) {
 	var effective []*metav1.CredentialChange
-	var newUsers, admins []string
+	var newUsers, admins, unverified []string
 	var expiries []int64
 	draft := v.Draft()
 	for _, change := range all {
@@ -256,6 +256,7 @@ func (j *credentialImport) plan(ctx context.Context, v callerView, all []*metav1
 		}
 		if given := change.GetAccount(); given != nil && inEffect && change.GetCredential().GetExpires() > time.Now().UnixNano() {
 			expiries = append(expiries, change.GetCredential().GetExpires())
+			unverified = append(unverified, p.Subject)
 			if updated := withNewerGroups(account, given, j.groupsIssued[p.Subject]); updated != nil {
 				note := &metav1.NoteAccount{Subject: p.Subject, Account: updated, Seen: account.GetChanged().GetIndex()}
 				j.newGroups, account = append(j.newGroups, note), updated
@@ -289,6 +290,8 @@ func (j *credentialImport) plan(ctx context.Context, v callerView, all []*metav1
 	if len(newUsers) > 0 {
 		j.out.Warnings = append(j.out.Warnings, v.localRuleWarnings()...)
 	}
+	j.warn("unlike in Harbor, these CLI secrets work even if their users have left the OIDC provider, which the dump does not show, "+
+		"so run `pontoon user disable NAME` for each user who has left", unverified)
 	j.warn("access rules make these accounts admins of the whole registry, so check that they are the same in Harbor", admins)
 	j.warn("these users must enroll a second factor, and then use personal tokens instead of their passwords",
 		slices.DeleteFunc(newUsers, func(subject string) bool { return !j.local.RequiresTOTP(v.Access(), subject) }))

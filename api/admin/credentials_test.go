@@ -332,7 +332,7 @@ func TestARepeatedImportRenewsACLISecret(t *testing.T) {
 	f, secret := newHarborFixture(t), harborCLISecret("Secret1")
 	f.importWith("'cliSecretLifetime':'3600s',", secret, "CLI secrets expire")
 	f.imports(secret, "expiry has changed")
-	f.imports(secret, "'unchanged':2", "CLI secrets expire")
+	f.imports(secret, "'unchanged':2", "CLI secrets expire", "work even if their users have left")
 	f.wantLogin("oli", "Secret1", "accepted")
 }
 

@@ -17,6 +17,9 @@ const maxAttempts = 5
 // harborService is the service in the challenges of every Harbor.
 const harborService = "harbor-registry"
 
+// harborReplicationAgent is the only User-Agent whose requests Harbor does not record as pulls.
+const harborReplicationAgent = "harbor-registry-client"
+
 // staleTokenPattern matches the message of a 403 that is about the token itself, not about its permissions.
 var staleTokenPattern = regexp.MustCompile(`(?i)(invalid|expired|revoked) token|token (is |has |was |has been )?(invalid|expired|revoked)`)
 

@@ -90,6 +90,8 @@ type Config struct {
 	// PageRetryTimeout limits how long a page in the middle of a list is retried after transient errors. Default: 2 min.
 	PageRetryTimeout time.Duration
 	UserAgent        string
+	// KeepPullTimes sends a Harbor the User-Agent of its replication instead, so that a copy does not affect its retention.
+	KeepPullTimes bool
 }
 
 // Login holds a client's credentials. An IdentityToken, as provided by credential helpers, is exchanged through OAuth 2

@@ -219,6 +219,9 @@ func (c *Client) roundTripOnce(watched context.Context, w *watchdog, r *request,
 		req.Header = r.header.Clone()
 	}
 	req.Header.Set("User-Agent", c.cfg.UserAgent)
+	if chal := c.challenge.Load(); c.cfg.KeepPullTimes && chal != nil && chal.service == harborService {
+		req.Header.Set("User-Agent", harborReplicationAgent)
+	}
 	req.Header.Set("Accept-Encoding", "identity") // otherwise the transport would decompress the bytes that the digest covers
 	if creds.header != "" {
 		req.Header.Set("Authorization", creds.header)

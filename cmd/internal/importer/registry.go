@@ -43,7 +43,7 @@ type registry struct {
 }
 
 func newRegistry(config remote.Config, t *http.Transport) (*registry, error) {
-	config.Transport, config.UserAgent = t, Agent
+	config.Transport, config.UserAgent, config.KeepPullTimes = t, Agent, true
 	c, err := remote.New(config)
 	if err != nil {
 		return nil, err

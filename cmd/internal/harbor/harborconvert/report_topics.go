@@ -119,7 +119,7 @@ var (
 		"Add keep rules. Harbor keeps all tags of a retained image, and Pontoon decides for each tag."}
 	pullRetention = &topic{Action,
 		"The retention rules of these projects keep images by their pulls. Only an import in place carries over Harbor's pulls.",
-		"Before you copy the images instead, even as a dry run, disable Harbor's retention: each counts as pulled in both registries. " +
+		"If you copy the images instead, each counts as pulled in Pontoon at its copy. " +
 			"Check that the preview of the activation lists none in use."}
 	remotePassword = &topic{Action,
 		"These remotes need their passwords before the settings can be applied.",
