@@ -14,10 +14,10 @@ import (
 const upgradeCheckPause = 100
 
 // checkUpgrade returns what finalizing would revoke, deny or reassign. Only an operator finalizes in spite of a finding.
-func checkUpgrade(state *meta.State, now time.Time, isCurrent func(subject string) bool) ([]meta.UpgradeFinding, error) {
+func checkUpgrade(state *meta.State, now time.Time, known *meta.KnownUsers) ([]meta.UpgradeFinding, error) {
 	v := state.View()
 	defer v.Close()
-	findings, err := v.CheckUpgradeWith(now.UnixNano(), isCurrent)
+	findings, err := v.CheckUpgradeWith(now.UnixNano(), known)
 	if err != nil {
 		return nil, fmt.Errorf("check the effects of finalizing the upgrade: %w", err)
 	}

@@ -152,10 +152,8 @@ func addressDenied(id policy.Identity) error {
 type accounts struct{ tx *change }
 
 // secretsOf returns the secrets of a subject, oldest first.
-func (t accounts) secretsOf(subject string) (out []SecretItem) {
-	_ = t.tx.access().EachSecret(subject, func(s SecretItem) bool { out = append(out, s); return true }) // the error is kept in rows.err
-	slices.SortStableFunc(out, func(a, b SecretItem) int { return cmp.Compare(a.GetCreated().GetIndex(), b.GetCreated().GetIndex()) })
-	return out
+func (t accounts) secretsOf(subject string) []SecretItem {
+	return t.tx.access().secretsWhere(subject, func(SecretItem) bool { return true })
 }
 
 // checkSubject rejects a malformed subject and a robot that is not in the policy. It cannot check that a user exists,

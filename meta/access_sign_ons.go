@@ -9,12 +9,15 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// An OIDC provider does not report that a user has left. Since version 12, the mirrors and webhooks of its users therefore stop
+// An OIDC provider does not report that a user has left. Since version 12, the mirrors, webhooks and tokens of its users therefore stop
 // signOnStopDays after the last login has ended, and continue at the next login. A warning starts after signOnWarnDays.
 const signOnWarnDays, signOnStopDays = 30, 60
 
 // SignOnAdvice says how to resolve the results of View.ExpiringAutomations.
 const SignOnAdvice = "have the user log in, let a robot apply these objects, or run `pontoon user disable NAME` if the user has left"
+
+// TokenSignOnAdvice says how to resolve the results of View.ExpiringTokens.
+const TokenSignOnAdvice = "have the user log in, or give the token's client a robot account and revoke the token"
 
 // LastSignOn returns the wall time of an OIDC user's last login, and the time at which all logins end. A login to the console
 // counts as ended at once. Without any login, the account's creation counts. It leaves a store error to View.Err.
@@ -50,6 +53,39 @@ func (a Access) checkSignOn(creator *metav1.WebhookMaker) error {
 	}
 	return unauthenticated("%s has not logged in through %s for more than %d days, and must log in again",
 		creator.GetSubject(), creator.GetSource(), signOnStopDays)
+}
+
+// userOfOldToken returns the user of a personal token as a creator, if the token is older than some days at the wall time now, and nil
+// otherwise. An imported CLI secret has the lifetime that its import has set.
+func (a Access) userOfOldToken(s SecretItem, days, now int64) *metav1.WebhookMaker {
+	isOld := s.GetSource() != "" && now-s.GetCreated().GetWallTime() > days*units.Day
+	if !isOld || a.CredentialSecret(a.Credential(s.Subject)).ID == s.ID {
+		return nil
+	}
+	return &metav1.WebhookMaker{Subject: s.Subject, Source: s.GetSource()}
+}
+
+// CheckTokenSignOn rejects a personal token whose OIDC user no longer logs in at the wall time now. The token's creation counts as a login.
+func (a Access) CheckTokenSignOn(s SecretItem, now int64) error {
+	a.wall = now
+	return a.checkSignOn(a.userOfOldToken(s, signOnStopDays, now))
+}
+
+// ExpiringTokens is like ExpiringAutomations for personal tokens.
+func (v *View) ExpiringTokens(now int64) (labels []string) {
+	access := v.Access()
+	for _, s := range access.secretsWhere("", func(s SecretItem) bool { return s.GetSource() != "" && !s.Ended(now) }) {
+		user := access.userOfOldToken(s, signOnWarnDays, now)
+		if !access.signOnEnded(user, signOnWarnDays, now) || access.CheckTokenSignOn(s, now) != nil {
+			continue
+		}
+		_, end := access.LastSignOn(s.Subject)
+		stop := max(end, s.GetCreated().GetWallTime()) + signOnStopDays*units.Day
+		if !s.Ended(stop) {
+			labels = append(labels, fmt.Sprintf("%s of %s (days left: %d)", s.ID, s.Subject, max(0, stop-now)/units.Day))
+		}
+	}
+	return labels
 }
 
 // ExpiringAutomations describes the mirrors and webhooks that will stop unless their creators log in. It omits stopped ones, and

@@ -66,6 +66,7 @@ var upgradeChecks = []upgradeCheck{
 	{version12, (*View).repositoriesKeepingFormerTags, "makes retention keep the former images of protected tags in these repositories",
 		"allow the deletion of tags that move with each build"},
 	{version12, (*View).ExpiringAutomations, "stops these objects, whose creators no longer log in by single sign-on", SignOnAdvice},
+	{version12, (*View).ExpiringTokens, "suspends these tokens, whose users no longer log in by single sign-on", TokenSignOnAdvice},
 	{NewestVersion, (*View).storedOptions, "enables these options, which an older node stored and ignored",
 		"save the objects again without them"},
 }
@@ -82,27 +83,40 @@ func (f UpgradeFinding) String() string { return f.Message + ": " + f.Advice }
 // reads nothing if the cluster has that version. Otherwise it can take seconds in a large registry.
 func (v *View) CheckUpgrade(now int64) ([]UpgradeFinding, error) { return v.CheckUpgradeWith(now, nil) }
 
-// CurrentUsers returns the isCurrent argument for one call of CheckUpgradeWith.
-type CurrentUsers func(ctx context.Context) func(subject string) bool
+// KnownUsers looks up users outside the metadata.
+type KnownUsers struct {
+	// InFile reports whether the node's htpasswd file has a user.
+	InFile func(subject string) bool
+	// IsCurrent reports whether no new LDAP entry can take a name.
+	IsCurrent func(subject string) bool
+}
+
+// CurrentUsers returns the known argument for one call of CheckUpgradeWith.
+type CurrentUsers func(ctx context.Context) *KnownUsers
 
 // For calls c, or returns nil if c is nil.
-func (c CurrentUsers) For(ctx context.Context) func(subject string) bool {
+func (c CurrentUsers) For(ctx context.Context) *KnownUsers {
 	if c == nil {
 		return nil
 	}
 	return c(ctx)
 }
 
-// CheckUpgradeWith is like CheckUpgrade for a node that knows its htpasswd file and its directory. isCurrent reports whether they have
-// a user. It may be nil.
-func (v *View) CheckUpgradeWith(now int64, isCurrent func(subject string) bool) (findings []UpgradeFinding, err error) {
+// CheckUpgradeWith is like CheckUpgrade for a node that knows its htpasswd file and its directory. known may be nil.
+func (v *View) CheckUpgradeWith(now int64, known *KnownUsers) (findings []UpgradeFinding, err error) {
 	vacated := upgradeCheck{
 		version: version12,
-		find:    func(v *View, _ int64) []string { return v.namesWithoutUsers(isCurrent) },
+		find:    func(v *View, _ int64) []string { return v.namesWithoutUsers(known) },
 		effect:  "cannot reserve these names, which have roles that a new LDAP entry would inherit",
 		advice:  "remove the roles of users who have left or were renamed, and check that the directory responds",
 	}
-	for _, check := range append(slices.Clip(upgradeChecks), vacated) {
+	suspended := upgradeCheck{
+		version: version12,
+		find:    func(v *View, _ int64) []string { return v.usersWithTokensToSuspend(known) },
+		effect:  "suspends the personal tokens of these users, who are or were missing from an htpasswd file",
+		advice:  "revoke the tokens of users who have left, and run `pontoon user confirm NAME` afterwards for users who return",
+	}
+	for _, check := range append(slices.Clip(upgradeChecks), vacated, suspended) {
 		if v.system.GetVersion() >= check.version {
 			continue
 		}
@@ -209,14 +223,14 @@ func (v *View) rulesDeletingSomeTags(int64) (names []string) {
 
 // namesWithoutUsers returns the names that have a role but no user, if LDAP is in use. Versions below 12 deleted the account
 // of a user who left or was renamed.
-func (v *View) namesWithoutUsers(isCurrent func(subject string) bool) []string {
+func (v *View) namesWithoutUsers(known *KnownUsers) []string {
 	access := v.Access()
 	isLDAP := func(subject string) bool { return access.Account(subject).GetSource() == policy.SourceLDAP }
 	if !slices.ContainsFunc(access.Accounts(), isLDAP) {
 		return nil
 	}
 	return slices.DeleteFunc(v.rules.NamedUsers(), func(subject string) bool {
-		return access.hasUser(subject) || (isCurrent != nil && isCurrent(subject))
+		return access.hasUser(subject) || (known != nil && known.IsCurrent(subject))
 	})
 }
 

@@ -5,24 +5,25 @@ import (
 	"crypto/sha256"
 	"maps"
 	"slices"
-	"strings"
 
-	"github.com/pontoon-registry/pontoon/meta/policy"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// Users of an htpasswd file have no account. Since version 12, each node instead records the line of a user who has roles or
-// personal tokens. The record outlasts the line, and is deleted when the period of the name ends.
+// Users of an htpasswd file have no account. Since version 12, each node instead records its line of each user. A removal ties the
+// user's roles and personal tokens to the line, until that line returns or an admin confirms the user.
 
 // UnknownLine is recorded for a user who left the file before version 12. No line has this fingerprint.
 const UnknownLine = "unknown"
 
 const htpasswdRecords = "htpasswd file"
 
-// removalGrace is the time in which a removed name may return with any line, because tools rewrite a file in several steps.
-const removalGrace = 10 * 60 * second
+// lastRemovalKey returns the key of a Secret with the last removed line of a name, the nodes that recorded it, and the epoch as its
+// description. The row outlasts the deletion of the user, because old copies of the file do.
+func lastRemovalKey(subject string) []byte {
+	return addName(nameKey(nil, rangeExternalID, "last removal"), subject)
+}
 
-// removedLineKey returns the key of a Secret with the time and the line of a user when a node recorded the removal.
+// removedLineKey returns the key of a Secret with the removed line for which the roles of a name are reserved.
 func removedLineKey(subject string) []byte {
 	return addName(nameKey(nil, rangeExternalID, "removed line"), subject)
 }
@@ -39,9 +40,6 @@ func (a Access) HtpasswdLine(subject, node string) string {
 	return lookup[metav1.SecretName](a.r, addName(htpasswdUserKey(subject), node)).GetId()
 }
 
-// HtpasswdRecorded reports whether any node has recorded a user's line or its removal. It leaves a store error to View.Err.
-func (a Access) HtpasswdRecorded(subject string) bool { return a.r.hasPrefix(htpasswdUserKey(subject)) }
-
 // EachHtpasswdLine calls fn with the HtpasswdLine of each record. It leaves a store error to View.Err.
 func (a Access) EachHtpasswdLine(fn func(subject, node, line string)) {
 	prefix := nameKey(nil, rangeExternalID, htpasswdRecords)
@@ -55,21 +53,18 @@ func (a Access) EachHtpasswdLine(fn func(subject, node, line string)) {
 }
 
 // UnrecordedHtpasswdUsers returns the last lines of the users whose removal none of the members would notice. Either only former
-// members have recorded them, or they have no record and a personal token from before version 12. The line is then empty.
+// members have recorded them, or they have no record and a personal token from before version 12.
 func (v *View) UnrecordedHtpasswdUsers(members []string) (map[string]string, error) {
 	access, lines, recorded := v.Access(), map[string]string{}, map[string]bool{}
-	_ = access.EachSecret("", func(s SecretItem) bool { // the error is kept in rows.err
-		isToken := strings.HasPrefix(s.Subject, policy.KindUser) && !s.Password() && s.GetSource() == ""
-		isEarlier := v.system.GetVersion() < version12 || s.GetCreated().GetIndex() <= v.system.GetUpgradeIndex()
-		if isToken && isEarlier && !s.Ended(v.WallTime()) && s.GetRemovedLine() == "" {
-			lines[s.Subject] = ""
+	for _, s := range access.htpasswdTokens() {
+		if s.GetCreated().GetIndex() <= v.system.GetUpgradeIndex() {
+			lines[s.Subject] = cmp.Or(s.GetRemovedLine(), UnknownLine)
 		}
-		return true
-	})
+	}
 	access.EachHtpasswdLine(func(subject, node, line string) {
 		if slices.Contains(members, node) {
 			recorded[subject] = true
-		} else if last := cmp.Or(line, access.RemovedLine(subject)); last != "" {
+		} else if last := cmp.Or(line, access.LastRemovedLine(subject)); last != "" {
 			lines[subject] = last
 		}
 	})
@@ -77,9 +72,14 @@ func (v *View) UnrecordedHtpasswdUsers(members []string) (map[string]string, err
 	return lines, v.err
 }
 
-// RemovedLine returns the line of a user whose removal is recorded, or "". It leaves a store error to View.Err.
+// RemovedLine returns the removed line for which the roles of a name are reserved, or "". It leaves a store error to View.Err.
 func (a Access) RemovedLine(subject string) string {
 	return lookup[metav1.Secret](a.r, removedLineKey(subject)).GetRemovedLine()
+}
+
+// LastRemovedLine is like RemovedLine, but also returns the line of a user who had no roles or was deleted.
+func (a Access) LastRemovedLine(subject string) string {
+	return cmp.Or(a.RemovedLine(subject), lookup[metav1.Secret](a.r, lastRemovalKey(subject)).GetRemovedLine())
 }
 
 // htpasswdLines returns the HtpasswdLine of each node that has a record of a user.
@@ -95,70 +95,83 @@ func (a Access) htpasswdLines(subject string) map[string]string {
 	return lines
 }
 
-// recordedRemoval reports whether a node's record of a user is a removal.
-func (a Access) recordedRemoval(subject, node string) bool {
-	return a.r.has(addName(htpasswdUserKey(subject), node)) && a.HtpasswdLine(subject, node) == ""
+// hasHtpasswdLine reports whether any node has recorded a line of a user, and not its removal.
+func (a Access) hasHtpasswdLine(subject string) bool {
+	for _, line := range a.htpasswdLines(subject) {
+		if line != "" {
+			return true
+		}
+	}
+	return false
 }
 
 // RejectsLine reports whether a line of a node's file has a name that is reserved for an account or for a removed line. A line that
-// has replaced an account before version 12 stays valid on all nodes. now is a wall time. It leaves a store error to View.Err.
-func (a Access) RejectsLine(subject, node, line string, now int64) bool {
+// has replaced an account before version 12 stays valid on all nodes. It leaves a store error to View.Err.
+func (a Access) RejectsLine(subject, node, line string) bool {
 	if line == "" || a.system.GetVersion() < version12 || a.IgnoresHtpasswd(subject) {
 		return false
 	}
 	if a.Account(subject) != nil {
-		for _, recorded := range a.htpasswdLines(subject) {
-			if recorded != "" {
-				return false
-			}
-		}
-		return !a.r.has(secretKey(nil, subject, line))
+		return !a.hasHtpasswdLine(subject) && !a.r.has(secretKey(nil, subject, line))
 	}
-	row := lookup[metav1.Secret](a.r, removedLineKey(subject))
-	if row == nil || (now < row.GetCreated().GetWallTime()+removalGrace && a.recordedRemoval(subject, node)) {
-		return false
+	reserved, last := a.RemovedLine(subject), lookup[metav1.Secret](a.r, lastRemovalKey(subject))
+	if line == reserved || line == last.GetRemovedLine() { // A new node or another site may have an old copy of the file.
+		knowsUser := slices.Contains(last.GetNodes(), node) || a.r.has(addName(htpasswdUserKey(subject), node))
+		return !knowsUser || last.GetDescription() != a.system.GetEpoch()
 	}
-	removed := row.GetRemovedLine()
-	if line == removed { // A node without a record, such as a standby, may have an old copy of the file.
-		return !a.r.has(addName(htpasswdUserKey(subject), node))
-	}
-	return a.rules.Names(subject) && line != a.HtpasswdLine(subject, node)
+	return reserved != "" && a.rules.Names(subject) && line != a.HtpasswdLine(subject, node)
 }
 
 // hasHtpasswdRoles reports whether the roles of a name belong to a present or former user of an htpasswd file.
 func (a Access) hasHtpasswdRoles(subject string) bool {
-	return a.rules.Names(subject) && a.HtpasswdRecorded(subject)
+	return a.rules.Names(subject) && (a.RemovedLine(subject) != "" || a.hasHtpasswdLine(subject))
 }
 
-// noteHtpasswdUser records a user's line or its removal. A removal ties the personal tokens and the roles to the line, until a node
-// that has recorded the removal has that line again. The records of former members are deleted.
+// noteHtpasswdUser records a user's line or its removal. The records of former members are deleted.
 func (t accounts) noteHtpasswdUser(c *metav1.NotePassword) {
-	subject, node := c.GetSubject(), t.tx.env.GetNodeId()
-	row := &metav1.SecretName{Subject: subject}
-	if !c.GetRemoved() {
-		row.Id = c.GetId()
-	}
+	subject, line, node := c.GetSubject(), c.GetId(), t.tx.env.GetNodeId()
 	key, access := addName(htpasswdUserKey(subject), node), t.tx.access()
-	returns := !c.GetRemoved() && access.recordedRemoval(subject, node)
+	row := &metav1.SecretName{Subject: subject, Id: line}
 	switch {
-	case returns, !c.GetRemoved() && !t.tx.rules.Names(subject):
+	case c.GetRemoved():
+		row.Id = ""
+		if t.tx.rules.Names(subject) && access.RemovedLine(subject) == "" {
+			t.tx.put(removedLineKey(subject), &metav1.Secret{RemovedLine: line})
+		}
+		t.suspendLine(subject, line, []string{node}, t.tx.index)
+	case access.HtpasswdLine(subject, node) != line && !access.RejectsLine(subject, node, line):
+		t.resumeLine(subject, line)
+	}
+	if !t.tx.rules.Names(subject) {
 		t.releaseRemovedLine(subject)
-	case c.GetRemoved() && c.GetId() != UnknownLine && access.RemovedLine(subject) == "":
-		t.tx.put(removedLineKey(subject), &metav1.Secret{RemovedLine: c.GetId(), Created: t.tx.stamp()})
 	}
 	t.tx.noteRevocation(c.GetRemoved())
 	t.deleteHtpasswdRecords(subject, func(id string) bool { return !t.tx.has(nameKey(nil, rangeNode, id)) })
 	t.tx.put(key, row)
+}
+
+// suspendLine records that nodes have removed a line, and ties the personal tokens from up to a log index to it.
+func (t accounts) suspendLine(subject, line string, nodes []string, index uint64) {
+	t.tx.put(lastRemovalKey(subject), &metav1.Secret{RemovedLine: line, Nodes: nodes, Description: t.tx.system.GetEpoch()})
 	for _, s := range t.secretsOf(subject) {
-		switch {
-		case c.GetRemoved() && !s.Password() && s.GetSource() == "" && s.GetRemovedLine() == "":
-			s.RemovedLine, s.Nodes = c.GetId(), []string{node}
-		case !c.GetRemoved() && s.GetRemovedLine() == c.GetId() && (returns || slices.Contains(s.GetNodes(), node)):
-			s.RemovedLine, s.Nodes = "", nil
-		default:
-			continue
+		if !s.Password() && s.GetSource() == "" && s.GetRemovedLine() == "" && s.GetCreated().GetIndex() <= index {
+			s.RemovedLine, s.Nodes = line, nodes
+			t.tx.put(secretKey(nil, subject, s.ID), s.Secret)
 		}
-		t.tx.put(secretKey(nil, s.Subject, s.ID), s.Secret)
+	}
+}
+
+// resumeLine lets any line of a name have the roles and personal tokens that are tied to a line.
+func (t accounts) resumeLine(subject, line string) {
+	if t.tx.access().LastRemovedLine(subject) == line {
+		t.releaseRemovedLine(subject)
+		t.tx.del(lastRemovalKey(subject))
+	}
+	for _, s := range t.secretsOf(subject) {
+		if s.GetRemovedLine() == line {
+			s.RemovedLine, s.Nodes = "", nil
+			t.tx.put(secretKey(nil, subject, s.ID), s.Secret)
+		}
 	}
 }
 

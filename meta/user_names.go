@@ -222,8 +222,9 @@ func (t accounts) confirmAccounts(c *metav1.ConfirmAccounts) (*metav1.Result, er
 		return nil, err
 	}
 	for _, note := range c.GetAccounts() {
-		if policy.KindLogin+note.GetAccount().GetSource() == policy.Htpasswd && t.tx.access().RemovedLine(note.GetSubject()) != "" {
-			t.releaseRemovedLine(note.GetSubject())
+		line := t.tx.access().LastRemovedLine(note.GetSubject())
+		if policy.KindLogin+note.GetAccount().GetSource() == policy.Htpasswd && line != "" {
+			t.resumeLine(note.GetSubject(), line)
 		} else if err := t.confirmAccount(note); err != nil {
 			return nil, err
 		}

@@ -55,7 +55,9 @@ func (a accounts) secretsOf(subject string) subjectSecrets {
 		return found
 	}
 	_ = a.state.EachSecret(subject, func(s meta.SecretItem) bool { // viewAsCaller returns the View's error
-		found.lastUsed = max(found.lastUsed, s.GetLastUsed())
+		if s.MarkedLine() == "" {
+			found.lastUsed = max(found.lastUsed, s.GetLastUsed())
+		}
 		if !s.Password() {
 			found.generated = append(found.generated, s)
 		}
@@ -152,7 +154,8 @@ func (a accounts) describeSecrets(subject string) (out []*adminv1.Secret) {
 			state, warnOfExpiry = "revoked", false
 		case s.Ended(a.now):
 			state, warnOfExpiry = "expired", false
-		case s.GetSource() != "" && a.state.Account(subject).GetAbsent(), s.GetRemovedLine() != "":
+		case s.GetSource() != "" && a.state.Account(subject).GetAbsent(), a.state.RequiredLine(s, "") != "",
+			a.state.CheckTokenSignOn(s, a.now) != nil:
 			state, warnOfExpiry = "suspended", false
 		case a.rules.Robot(subject) != nil && s.ID != live[len(live)-1].ID:
 			state, warnOfExpiry = "replaced", s.GetLastUsed() > live[len(live)-1].GetCreated().GetWallTime()+int64(lastUseDelay)

@@ -103,7 +103,8 @@ func (a *accessService) CreateToken(ctx context.Context, req *adminv1.CreateToke
 			"this token expires on %s, like a token from `pontoon login`, because %s does not notify the registry when a user leaves",
 			time.Unix(0, id.TokensUntil).UTC().Format(time.RFC3339), id.Source))
 	} else if id.TokensUntil == 0 && source != "" && source != policy.SourceLDAP {
-		warnings = append(warnings, "this token stays valid if its user leaves "+source+": run `pontoon user disable NAME` then")
+		warnings = append(warnings, "this token stays valid if its user leaves "+source+": run `pontoon user disable NAME` then; "+
+			"once any upgrade is finalized, the token is suspended after 60 days without a single sign-on")
 	}
 	switch {
 	case len(req.GetRepositories()) > 0:

@@ -134,8 +134,8 @@ func (a accounts) selectConfirmations(req *adminv1.ConfirmUsersRequest) (all []*
 		c.old, c.disabled = a.externalAccount(subject), a.isDisabled(subject)
 		isOIDC := c.old.GetSource() != policy.SourceLDAP
 		switch {
-		case c.old == nil && a.state.RemovedLine(subject) != "":
-			c.Outcome, c.Detail = outcomeChanged, "a new htpasswd line with this name is accepted as the same user"
+		case c.old == nil && a.state.LastRemovedLine(subject) != "":
+			c.Outcome, c.Detail = outcomeChanged, "any htpasswd line with this name gets the roles and tokens of the removed user"
 			c.note = &metav1.NoteAccount{Subject: subject, Account: &metav1.Account{Source: sourceHtpasswd}}
 		case c.old == nil:
 			c.Outcome, c.Detail = outcomeSkipped, "is not a user from LDAP or OIDC"

@@ -85,17 +85,20 @@ func TestUnusedRoleDoesNotPassToANamesake(t *testing.T) {
 	})
 }
 
-func TestLaterLeaverIsSuspendedAfterMostUsersHaveLeft(t *testing.T) {
-	withProviders(t, func(d *testNode, _ *ledger, w *fakeProviders) {
-		carla, dan, fay := d.bearer(as("carla", "c")), d.bearer(as("dan", "d")), d.bearer(as("fay", "f"))
-		delete(w.people, "carla")
-		delete(w.people, "dan")
-		d.expect(d.recheck(d.t.Context()), "user:carla, user:dan)")
-		delete(w.people, "fay")
-		d.expect(d.recheck(d.t.Context()), "user:carla, user:dan)")
-		d.wantPull(carla, "yes")
-		d.wantPull(dan, "yes")
-		d.wantPull(fay, "no longer in the directory")
+func TestMissingMajorityIsSuspendedAndKeepsItsTokens(t *testing.T) {
+	withProviders(t, func(d *testNode, l *ledger, w *fakeProviders) {
+		d.bearer(as("carla", "c"))
+		d.bearer(as("dan", "d"))
+		token, people := as("dan", l.issueFrom("user:dan", "ldap")), w.people
+		w.people = nil
+		for range 2 {
+			d.expect(d.recheck(d.t.Context()), "user:carla, user:dan)")
+			d.wantPull(token, "no longer in the directory")
+			time.Sleep(2 * forgetAfter)
+		}
+		w.people = people
+		d.expect(d.recheck(d.t.Context()), "nil")
+		d.wantPull(token, "yes")
 	})
 }
 
@@ -289,6 +292,8 @@ func TestTokensOfUsersWhoLeftBeforeTheUpgradeEnd(t *testing.T) {
 				time.Sleep(time.Second)
 				other := l.newNodeWithFile(t, "n2", file(t, ben+entry(t, "cat", "cat"))).run()
 				time.Sleep(time.Minute + time.Second)
+				other.wantPull(elsewhere, "yes")
+				other.wantUpgradeFinding(l, "user:ann, user:cat")
 				l.do("raise_version {version: 12}")
 				early := token("dan")          // created before the user is added
 				l.do("add_pulls {lost: true}") // as after a crash
@@ -298,6 +303,7 @@ func TestTokensOfUsersWhoLeftBeforeTheUpgradeEnd(t *testing.T) {
 				time.Sleep(flushInterval)
 				d.wantPull(leaver, "create a new token")
 				time.Sleep(time.Minute)
+				l.do(strings.Replace(confirmAnn, "ann", "cat", 1))
 				other.wantPull(elsewhere, "yes")
 				d.wantPull(early, "yes")
 				d.wantPull(token("ann"), "yes")

@@ -42,8 +42,6 @@ type directory struct {
 	// unshared counts failed binds while the replicated count cannot be used. absent counts failed logins of names that
 	// have no LDAP entry.
 	unshared, absent *localFailures
-	// held has the subjects whose loss of access the last recheck did not apply. Only Recheck uses it.
-	held []string
 }
 
 // boundPerson is the result of a successful bind.

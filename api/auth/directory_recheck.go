@@ -39,7 +39,7 @@ func (a *Authenticator) Recheck(ctx context.Context) error {
 		health.Done(ctx, err, time.Now().Add(every))
 		a.directory.recheckErr.Store(&err)
 		if err != nil && ctx.Err() == nil {
-			a.cfg.Log.Warn("some LDAP accounts could not be rechecked; their tokens stay valid", "error", err)
+			a.cfg.Log.Warn("the recheck of LDAP accounts found a problem", "error", err)
 		}
 	}
 }
@@ -54,30 +54,25 @@ func (a *Authenticator) Rechecked(context.Context) error {
 
 // recheckRound collects the results of looking up all accounts.
 type recheckRound struct {
-	// losses holds the commands that end a missing account or remove all groups of an account. updates holds the other changes.
-	updates, losses []*metav1.Command
-	// present counts the accounts that were not absent before. lost has those of them that are in losses.
+	// deletions holds the commands that delete the tokens of absent users. updates holds the other changes.
+	updates, deletions []*metav1.Command
+	// present counts the accounts whose tokens were not deleted. lost has those of them that are missing or have just lost all groups.
 	present int
 	lost    []string
 	// reassigned holds the reserved names that the directory has given to other entries.
 	reassigned []string
 }
 
-// holdBack drops the losses if they affect most accounts, because that suggests a wrong filter or an incomplete replica. It returns
-// their subjects. earlier is its previous result: if few users have left since, their losses still apply.
-func (r *recheckRound) holdBack(earlier []string) (held []string) {
-	isMost := func(lost, present int) bool { return lost > 1 && 2*lost > present }
-	if !isMost(len(r.lost), r.present) {
-		return nil
+// count adds the result of an account's lookup to present and lost.
+func (r *recheckRound) count(subject string, previous, current *metav1.Account, lookupErr error) {
+	if previous.GetExpired() {
+		return
 	}
-	held = slices.DeleteFunc(slices.Clone(r.lost), func(subject string) bool { return !slices.Contains(earlier, subject) })
-	if isMost(len(r.lost)-len(held), r.present-len(held)) {
-		held = r.lost
+	r.present++
+	lostGroups := len(previous.GetGroups()) > 0 && len(current.GetGroups()) == 0
+	if (current.GetAbsent() || lostGroups) && !errors.Is(lookupErr, ErrLocked) { // no wrong setting explains a lock
+		r.lost = append(r.lost, subject)
 	}
-	r.losses = slices.DeleteFunc(r.losses, func(c *metav1.Command) bool {
-		return c.GetNoteAccount() == nil || slices.Contains(held, c.GetNoteAccount().GetSubject())
-	})
-	return held
 }
 
 // recheck runs one round.
@@ -91,20 +86,21 @@ func (a *Authenticator) recheck(ctx context.Context) (err error) {
 		health.Progress(ctx)
 		err = cmp.Or(err, a.recheckAccount(ctx, subjects[i], &round))
 	}
-	held := round.holdBack(a.directory.held)
-	if err == nil || len(held) > 0 { // an outage must not reset the list
-		a.directory.held = held
+	// A wrong filter or an incomplete replica must have no permanent effect.
+	mostAreLost := len(round.lost) > 1 && 2*len(round.lost) > round.present
+	if mostAreLost || errors.Is(err, ErrUnavailable) {
+		round.deletions = nil
 	}
-	if len(held) > 0 {
+	if mostAreLost {
 		err = fmt.Errorf("%d of %d accounts are missing from the directory or from all their groups, "+
-			"which suggests a configuration error, so their tokens still work (including %s): "+
+			"which suggests a configuration error, and have lost that access until they return (including %s): "+
 			"check auth.ldap, run `pontoon user confirm --all-from ldap` if the directory was rebuilt, "+
 			"or run `pontoon user delete NAME --remove-roles` for users who have left",
-			len(held), round.present, strings.Join(held[:min(len(held), maxNamesShown)], ", "))
+			len(round.lost), round.present, strings.Join(round.lost[:min(len(round.lost), maxNamesShown)], ", "))
 	} else if len(round.reassigned) > 0 {
 		err = errors.Join(reassignedError(round.reassigned), err)
 	}
-	for _, c := range append(round.losses, round.updates...) {
+	for _, c := range append(round.updates, round.deletions...) {
 		health.Progress(ctx)
 		if proposeErr := a.propose(ctx, c); ctx.Err() != nil || meta.KindOf(proposeErr) == metav1.Kind_KIND_UNAVAILABLE {
 			return proposeErr
@@ -112,7 +108,7 @@ func (a *Authenticator) recheck(ctx context.Context) (err error) {
 			err = cmp.Or(err, proposeErr)
 		}
 	}
-	if len(a.directory.held) > 0 { // A wrong base would reserve the roles for namesakes.
+	if mostAreLost { // A wrong base would reserve the roles for namesakes.
 		return err
 	}
 	return cmp.Or(err, a.reserveNamedUsers(ctx))
@@ -174,13 +170,13 @@ func (a *Authenticator) mayBeOIDC(name string) bool {
 	return len(a.providers()) > 0 && strings.Contains(name, "@")
 }
 
-// CurrentUsers implements meta.CurrentUsers. It accepts the names that no new LDAP entry can take, such as those in the htpasswd file
-// or in the directory. It reads no metadata, and stops searching the directory once that is unavailable.
-func (a *Authenticator) CurrentUsers(ctx context.Context) func(subject string) bool {
+// CurrentUsers implements meta.CurrentUsers. It reads no metadata, and stops searching the directory once that is unavailable.
+func (a *Authenticator) CurrentUsers(ctx context.Context) *meta.KnownUsers {
 	unavailable := false
-	return func(subject string) bool {
+	inFile := func(subject string) bool { return a.users == nil || a.users.snapshot().hasSubject(subject) }
+	isCurrent := func(subject string) bool {
 		name, directory := strings.TrimPrefix(subject, policy.KindUser), a.cfg.Elsewhere.Directory
-		if directory == nil || a.users.snapshot().hasSubject(subject) || a.mayBeOIDC(name) {
+		if directory == nil || inFile(subject) || a.mayBeOIDC(name) {
 			return true
 		}
 		if unavailable {
@@ -191,6 +187,7 @@ func (a *Authenticator) CurrentUsers(ctx context.Context) func(subject string) b
 		unavailable = errors.Is(err, ErrUnavailable)
 		return err == nil && strings.EqualFold(p.Name, name)
 	}
+	return &meta.KnownUsers{InFile: inFile, IsCurrent: isCurrent}
 }
 
 func reassignedError(names []string) error {
@@ -241,19 +238,14 @@ func (a *Authenticator) recheckAccount(ctx context.Context, subject string, roun
 	if !found || reassigned {
 		current, nameErr = &metav1.Account{Source: policy.SourceLDAP, Id: previous.GetId(), Absent: true}, nil
 	}
-	if !previous.GetAbsent() {
-		round.present++
-	}
+	round.count(subject, previous, current, err)
 	c := noting(&metav1.NoteAccount{Subject: subject, Account: current, Seen: seen.GetIndex()})
 	switch same := meta.SameAccount(previous, current); {
 	case same && previous.GetExpired() && a.isReserved(subject):
 	case same && previous.GetAbsent() && time.Since(time.Unix(0, seen.GetWallTime())) > forgetAfter:
 		c.Kind = &metav1.Command_ForgetAccount{ForgetAccount: &metav1.ForgetAccount{Subject: subject, Seen: seen.GetIndex()}}
-		round.losses = append(round.losses, c)
-	case same:
-	case !previous.GetAbsent() && len(current.GetGroups()) == 0 && !errors.Is(err, ErrLocked): // no wrong setting explains a lock
-		round.losses, round.lost = append(round.losses, c), append(round.lost, subject)
-	default:
+		round.deletions = append(round.deletions, c)
+	case !same:
 		round.updates = append(round.updates, c)
 	}
 	return nameErr

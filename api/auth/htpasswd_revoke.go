@@ -27,8 +27,12 @@ func fingerprint(user string, hash []byte) string {
 	return meta.SecretID(sha256.Sum256(append([]byte(user+":"), hash...)))
 }
 
-// isLineRemoved reports whether this node had the line, in this process or an earlier one, and no longer has it.
-func (a *Authenticator) isLineRemoved(set *userSet, line meta.SecretItem) bool {
+// isRowOutdated reports whether this node had the line, in this process or an earlier one, and no longer has it. For the marker of
+// a removal, it reports whether the line has returned.
+func (a *Authenticator) isRowOutdated(set *userSet, line meta.SecretItem) bool {
+	if marked := line.MarkedLine(); marked != "" {
+		return set.lineOf(line.Subject) == marked && slices.Contains(line.GetNodes(), a.cfg.NodeID)
+	}
 	return set.lines[strings.TrimPrefix(line.Subject, policy.KindUser)] != line.ID &&
 		(set.former[line.ID] != "" || slices.Contains(line.GetNodes(), a.cfg.NodeID))
 }
@@ -39,20 +43,23 @@ func (a *Authenticator) checkUser(access meta.Access, l *login) error {
 	if !isUser {
 		return nil
 	}
-	switch set := a.users.snapshot(); {
-	case l.Source != "":
-		return a.checkSource(access, name, l.Source)
-	case l.row.GetRemovedLine() != "" && l.row.GetRemovedLine() != set.lines[name]:
-		return unauthenticated("%s was removed, and the former line is not in the htpasswd file: create a new token", l.Subject)
+	token := meta.SecretItem{Subject: l.Subject, ID: l.Secret, Secret: l.row}
+	if l.Source != "" {
+		return cmp.Or(a.checkSource(access, name, l.Source), access.CheckTokenSignOn(token, time.Now().UnixNano()))
+	}
+	switch set, required := a.users.snapshot(), access.RequiredLine(token, a.memberID()); {
+	case required != "" && required != set.lines[name]:
+		return unauthenticated("this token is suspended, because %s was missing from the htpasswd file: create a new token, "+
+			"or ask an admin to run `pontoon user confirm NAME` once any upgrade is finalized", l.Subject)
 	case access.IgnoresHtpasswd(l.Subject):
 		return a.checkLocalUser(access, l)
 	case set.lines[name] == "":
 		return unauthenticated("%s is not in the htpasswd file", l.Subject)
-	case access.RejectsLine(l.Subject, a.cfg.NodeID, set.lines[name], time.Now().UnixNano()):
+	case a.rejectsLine(access, name):
 		return unauthenticated("the name %s is reserved for a former user: ask an admin to run `pontoon user confirm NAME` "+
 			"if you are the same person, or `pontoon user delete NAME --remove-roles` if you are not", l.Subject)
 	case l.line == "" || l.line == set.lines[name]:
-	case l.Secret == "" || a.isLineRemoved(set, meta.SecretItem{Subject: l.Subject, ID: l.line, Secret: l.row}):
+	case l.Secret == "" || a.isRowOutdated(set, meta.SecretItem{Subject: l.Subject, ID: l.line, Secret: l.row}):
 		return unauthenticated("the password of %s has changed", l.Subject)
 	}
 	return nil
@@ -109,18 +116,9 @@ func (a *Authenticator) noteLines(ctx context.Context, lines map[string]string, 
 	return nil
 }
 
-// tracksUser reports whether a name of the file has roles or personal tokens, which must not pass to a later user of the name.
-// A name with a record or an account is tracked too.
-func (a *Authenticator) tracksUser(access meta.Access, subject string) (tracked bool) {
-	if access.Identities() != nil || a.cfg.Standby || access.IgnoresHtpasswd(subject) {
-		return false
-	}
-	tracked = access.Rules().Names(subject) || access.Account(subject) != nil || access.HtpasswdRecorded(subject)
-	_ = access.EachSecret(subject, func(s meta.SecretItem) bool { // the View retains a storage error
-		tracked = tracked || (!s.Password() && s.GetRevoked() == nil)
-		return !tracked
-	})
-	return tracked
+// tracksUser reports whether this node records the line of a name, and its removal.
+func (a *Authenticator) tracksUser(access meta.Access, subject string) bool {
+	return !a.cfg.Standby && policy.CheckSubject(subject) == nil && !access.IgnoresHtpasswd(subject)
 }
 
 // recordUsers records the lines of the tracked users. That reserves their names, lets this node notice a removal across a restart,
@@ -129,13 +127,13 @@ func (a *Authenticator) recordUsers(ctx context.Context) error {
 	set, changed, index := a.users.snapshot(), map[string]string{}, uint64(0)
 	err := a.viewLocal(func(v *meta.View) error {
 		index = v.Index()
-		if index == set.recorded.Load() {
+		if index == set.recorded.Load() || v.Access().Identities() != nil {
 			return nil
 		}
 		for name, line := range set.lines {
 			subject := policy.KindUser + name
 			isNew := v.Access().HtpasswdLine(subject, a.cfg.NodeID) != line
-			if isNew && a.tracksUser(v.Access(), subject) && !v.Access().RejectsLine(subject, a.cfg.NodeID, line, time.Now().UnixNano()) {
+			if isNew && a.tracksUser(v.Access(), subject) && !v.Access().RejectsLine(subject, a.cfg.NodeID, line) {
 				changed[subject] = line
 			}
 		}
@@ -172,7 +170,8 @@ func (a *Authenticator) removedUsers(access meta.Access, set *userSet, removed [
 	return former
 }
 
-// revokeLines revokes the rows of lines that this node no longer has. It runs once for each version of the file.
+// revokeLines revokes the rows of lines that this node no longer has, and records the removed users. It runs once for each version
+// of the file.
 func (a *Authenticator) revokeLines(ctx context.Context) error {
 	set := a.users.snapshot()
 	if a.users.rescanLines.Swap(false) {
@@ -183,20 +182,21 @@ func (a *Authenticator) revokeLines(ctx context.Context) error {
 	}
 	var removed []*metav1.RevokeSecret
 	var users map[string]string
+	var markers []*metav1.NotePassword
 	err := a.cfg.Ledger.View(ctx, meta.Read{}, func(v *meta.View) error {
 		_ = v.Access().EachSecret("", func(s meta.SecretItem) bool {
-			if s.Password() && a.isLineRemoved(set, s) {
+			if s.Password() && a.isRowOutdated(set, s) {
 				removed = append(removed, &metav1.RevokeSecret{Subject: s.Subject, Id: s.ID})
 			}
 			return true
 		})
 		users = a.removedUsers(v.Access(), set, removed)
+		if v.Access().Identities() != nil {
+			markers, users = v.Access().MissingMarkers(a.cfg.NodeID, set.hasSubject, users), nil
+		}
 		return v.Err()
 	})
 	if err != nil {
-		return err
-	}
-	if err := a.noteLines(ctx, users, true); err != nil {
 		return err
 	}
 	for _, line := range removed {
@@ -205,56 +205,37 @@ func (a *Authenticator) revokeLines(ctx context.Context) error {
 			return err
 		}
 	}
+	if len(users)+len(markers) > 0 && !a.users.staysUnchanged(ctx, set) {
+		return nil // the next version of the file inherits the former lines
+	}
+	for _, marker := range markers {
+		health.Progress(ctx)
+		if err := a.propose(ctx, &metav1.Command{Kind: &metav1.Command_NotePassword{NotePassword: marker}}); err != nil {
+			return err
+		}
+	}
+	if err := a.noteLines(ctx, users, true); err != nil {
+		return err
+	}
 	set.revoked.Store(true)
 	return nil
 }
 
-// leavers tracks the users whose removal no member has seen, because it preceded version 12 or the nodes were replaced.
-type leavers struct {
-	// lines has the last lines of such users who have been missing from this node's file.
-	lines map[string]string
-	// due is the time by which the members that have such a user's line have recorded it.
-	due time.Time
-	// started is true after the first update.
-	started bool
-	// members, finalized and file are from the previous call of update.
-	members   []string
-	finalized bool
-	file      *userSet
-}
+// rewriteTime is how long a changed file must stay the same before its missing users count as removed, because tools write a file
+// in several steps.
+const rewriteTime = 2 * time.Second
 
-// update compares the file with the state. After finalization, only a change of the members can add users.
-func (e *leavers) update(v *meta.View, file *userSet) error {
-	nodes, err := v.Nodes()
-	var members []string
-	for _, n := range nodes {
-		members = append(members, n.GetId())
+// staysUnchanged waits for rewriteTime if set has lost lines, and reports whether set is still current.
+func (p *htpasswdFile) staysUnchanged(ctx context.Context, set *userSet) bool {
+	if len(set.former) == 0 {
+		return true
 	}
-	changed := !e.finalized || !slices.Equal(members, e.members)
-	if err != nil || (!changed && len(e.lines) == 0) {
-		return err
+	select {
+	case <-ctx.Done():
+		return false
+	case <-time.After(rewriteTime):
+		return p.snapshot() == set
 	}
-	unrecorded, err := v.UnrecordedHtpasswdUsers(members)
-	if err != nil {
-		return err
-	}
-	for subject, line := range unrecorded {
-		line = cmp.Or(e.lines[subject], line, e.file.lineOf(subject))
-		awaitsLine := e.started && line == "" && !e.file.hasSubject(subject) // a new user's token can arrive before the file
-		if changed && !file.hasSubject(subject) && !awaitsLine {
-			e.lines[subject] = cmp.Or(line, meta.UnknownLine)
-			e.due = time.Now().Add(3 * flushInterval)
-		}
-	}
-	e.started = true
-	e.members, e.finalized, e.file = members, v.Access().Identities() == nil, file
-	maps.DeleteFunc(e.lines, func(subject, line string) bool {
-		_, isUnrecorded := unrecorded[subject]
-		// Another member may have recorded a namesake's line first.
-		hasNamesake := e.finalized && file.hasSubject(subject) && !v.Access().IgnoresHtpasswd(subject)
-		return file.lineOf(subject) == line || (!isUnrecorded && !hasNamesake)
-	})
-	return nil
 }
 
 func (u *userSet) lineOf(subject string) string {
@@ -265,27 +246,40 @@ func (u *userSet) hasSubject(subject string) bool {
 	return u.names[strings.TrimPrefix(subject, policy.KindUser)]
 }
 
-// recordLeavers records the removal of the users in e, once e is due or the name has a new line. Below version 12, it only reports them.
-func (a *Authenticator) recordLeavers(ctx context.Context, e *leavers) error {
-	file := a.users.snapshot()
-	read := meta.Read{Local: !e.finalized || len(e.lines) == 0}
-	if err := a.cfg.Ledger.View(ctx, read, func(v *meta.View) error { return e.update(v, file) }); err != nil {
+// leaverCheck schedules recordLeavers.
+type leaverCheck struct {
+	members []string
+	// due is the time by which the members have recorded their lines. It is zero until the cluster has version 12.
+	due  time.Time
+	done bool
+}
+
+// recordLeavers records the removal of the users whose lines no member has recorded, because they left before version 12 or the
+// nodes were replaced. It does so once for each set of members.
+func (a *Authenticator) recordLeavers(ctx context.Context, check *leaverCheck) error {
+	var lines map[string]string
+	isDue := !check.done && !check.due.IsZero() && time.Now().After(check.due)
+	err := a.cfg.Ledger.View(ctx, meta.Read{Local: !isDue}, func(v *meta.View) error {
+		nodes, err := v.Nodes()
+		var members []string
+		for _, n := range nodes {
+			members = append(members, n.GetId())
+		}
+		switch {
+		case err != nil, v.Access().Identities() != nil:
+		case check.due.IsZero(), !slices.Equal(members, check.members):
+			*check = leaverCheck{members: members, due: time.Now().Add(3 * flushInterval)}
+		case isDue:
+			lines, err = v.UnrecordedHtpasswdUsers(members)
+		}
+		return err
+	})
+	if err != nil || lines == nil {
 		return err
 	}
-	var waiting []string
-	for subject, line := range e.lines {
-		if !e.finalized {
-			waiting = append(waiting, subject)
-		} else if file.hasSubject(subject) || time.Now().After(e.due) {
-			if err := a.noteLines(ctx, map[string]string{subject: line}, true); err != nil {
-				return err
-			}
-			delete(e.lines, subject)
-		}
-	}
-	health.Watch(health.Part(ctx, "tokens"), func(context.Context) error {
-		return listProblem("personal tokens of removed htpasswd users work with any new line of the name, until finalization ends them",
-			waiting, "revoke the tokens that `pontoon user show NAME` lists, or run `pontoon cluster finalize`")
-	})
-	return nil
+	file := a.users.snapshot()
+	maps.DeleteFunc(lines, func(subject, _ string) bool { return file.hasSubject(subject) })
+	err = a.noteLines(ctx, lines, true)
+	check.done = err == nil
+	return err
 }

@@ -7,7 +7,6 @@ import (
 	"maps"
 	"slices"
 	"strings"
-	"time"
 	"unicode"
 
 	"github.com/pontoon-registry/pontoon/api/internal/passwords"
@@ -105,7 +104,15 @@ func (a *Authenticator) inHtpasswd(access meta.Access, name string) bool {
 
 // rejectsLine reports whether name has a line in this node's htpasswd file, but is reserved for another user.
 func (a *Authenticator) rejectsLine(access meta.Access, name string) bool {
-	return access.RejectsLine(policy.KindUser+name, a.cfg.NodeID, a.users.snapshot().lines[name], time.Now().UnixNano())
+	return access.RejectsLine(policy.KindUser+name, a.memberID(), a.users.snapshot().lines[name])
+}
+
+// memberID returns this node's ID in the metadata. It is empty on a standby, whose ID a node of the primary site may have too.
+func (a *Authenticator) memberID() string {
+	if a.cfg.Standby {
+		return ""
+	}
+	return a.cfg.NodeID
 }
 
 // checkReservedLines reports the names for which rejectsLine is true.
@@ -119,7 +126,7 @@ func (a *Authenticator) checkReservedLines(context.Context) error {
 		}
 	})
 	return listProblem("htpasswd lines are ignored, because their names belong to other or former users", names,
-		"choose other names, or free each with `pontoon user delete NAME --remove-roles`; for the same person, "+
+		"remove the lines of users who have left, or free a name with `pontoon user delete NAME --remove-roles`; for the same person, "+
 			"run `pontoon user confirm NAME` after a removed line, or `pontoon user delete NAME` to end an LDAP or OIDC login")
 }
 

@@ -11,25 +11,34 @@ import (
 	"github.com/pontoon-registry/pontoon/meta/health"
 )
 
-// WatchSignOns reports the mirrors and webhooks that will stop unless their creators log in, until ctx is done. It runs on the leader
+// WatchSignOns reports the objects and tokens that will stop unless their creators log in, until ctx is done. It runs on the leader
 // and always returns nil.
 func (a *Authenticator) WatchSignOns(ctx context.Context) error {
 	health.Watch(ctx, a.checkSignOns)
+	health.Watch(health.Part(ctx, "tokens"), a.checkTokenSignOns)
 	health.Done(ctx, nil, time.Time{})
 	<-ctx.Done()
 	return nil
 }
 
 func (a *Authenticator) checkSignOns(context.Context) error {
-	var labels []string
+	const problem = "replication rules or webhooks will stop, because their creators no longer log in by single sign-on"
+	return listProblem(problem, a.listExpiring((*meta.View).ExpiringAutomations), meta.SignOnAdvice)
+}
+
+func (a *Authenticator) checkTokenSignOns(context.Context) error {
+	const problem = "personal tokens will be suspended, because their users no longer log in by single sign-on"
+	return listProblem(problem, a.listExpiring((*meta.View).ExpiringTokens), meta.TokenSignOnAdvice)
+}
+
+func (a *Authenticator) listExpiring(find func(v *meta.View, now int64) []string) (labels []string) {
 	_ = a.viewLocal(func(v *meta.View) error { // other checks report an unreadable state
 		if v.Access().Identities() == nil { // until then, the upgrade check reports them
-			labels = v.ExpiringAutomations(time.Now().UnixNano())
+			labels = find(v, time.Now().UnixNano())
 		}
 		return nil
 	})
-	const problem = "replication rules or webhooks will stop, because their creators no longer log in by single sign-on"
-	return listProblem(problem, labels, meta.SignOnAdvice)
+	return labels
 }
 
 // listProblem returns a problem of a job that lists the affected names, or nil if there are none.

@@ -31,8 +31,6 @@ func TestNewLineGetsNoRolesOfAFormerLine(t *testing.T) {
 				d.expect(d.HasUser("dan") == (lines != ""), "true")
 			}
 			d.setFile("")
-			time.Sleep(11 * time.Minute)
-			d.setFile("") // another edit does not restart the grace period
 			d.setFile(entry(d.t, "dan", "namesake"))
 			d.wantPull(as("dan", "namesake"), "pontoon user confirm")
 			d.expect(d.HasUser("dan"), "false")
@@ -48,7 +46,6 @@ func TestRolesStayReservedAfterARemovalWithARestart(t *testing.T) {
 	withProviders(t, func(d *testNode, l *ledger, _ *fakeProviders) {
 		l.do(roleOfDan)
 		for _, name := range []string{"dan", "ben", "dan"} {
-			time.Sleep(11 * time.Minute)
 			d = l.newNodeWithFile(d.t, "n1", file(d.t, entry(d.t, name, name)))
 			d.expect(errors.Join(d.revokeLines(d.t.Context()), d.recordUsers(d.t.Context())), "nil")
 		}
@@ -57,17 +54,13 @@ func TestRolesStayReservedAfterARemovalWithARestart(t *testing.T) {
 }
 
 func TestCorrectedFileReservesNoName(t *testing.T) {
-	for mistake, lasts := range map[string]time.Duration{"": time.Minute, "dan:$apr1$x$y\n": 11 * time.Minute} {
-		withProviders(t, func(d *testNode, l *ledger, _ *fakeProviders) {
-			l.do(roleOfDan)
-			d.run().setFile(entry(d.t, "dan", "first"))
-			d.setFile(mistake)
-			time.Sleep(lasts)
-			d.setFile(entry(d.t, "dan", "second"))
-			time.Sleep(11 * time.Minute)
-			d.wantPull(as("dan", "second"), "yes")
-		})
-	}
+	withProviders(t, func(d *testNode, l *ledger, _ *fakeProviders) {
+		l.do(roleOfDan)
+		d.run().setFile(entry(d.t, "dan", "first"))
+		d.setFile("dan:$apr1$x$y\n")
+		d.setFile(entry(d.t, "dan", "second"))
+		d.wantPull(as("dan", "second"), "yes")
+	})
 }
 
 func TestLineReturnsAfterTheNodesWereReplaced(t *testing.T) {

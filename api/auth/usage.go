@@ -48,8 +48,8 @@ func (a *Authenticator) Run(ctx context.Context) error {
 	}
 	health.Watch(health.Part(ctx, "htpasswd"), a.checkReservedLines)
 	health.Watch(health.Part(ctx, "issuers"), a.checkIssuerURLs)
-	left := &leavers{lines: map[string]string{}, file: a.users.snapshot()}
-	_ = a.recordLeavers(ctx, left) // the first round repeats a failed call
+	left := &leaverCheck{}
+	_ = a.revokeLines(ctx) // the first round repeats a failed call
 	tick := time.NewTicker(flushInterval)
 	defer tick.Stop()
 	for {

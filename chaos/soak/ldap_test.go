@@ -78,7 +78,6 @@ func TestLDAPUsersLogInAsDocumented(t *testing.T) {
 	page.Export("PASSWORD=" + token.Password)
 	page.MustRun(page.Block("auth login"))
 
-	// Ann is the only LDAP account, so the safeguard against many users disappearing at once does not protect her.
 	ben := harness.Account{Name: "ben", Password: "ben-password"}
 	for _, outage := range []struct {
 		cause string

@@ -8,6 +8,7 @@ import (
 	"github.com/pontoon-registry/pontoon/cluster"
 	"github.com/pontoon-registry/pontoon/cluster/transport"
 	"github.com/pontoon-registry/pontoon/cmd/internal/storage"
+	"github.com/pontoon-registry/pontoon/meta"
 )
 
 // openNode opens the Raft node with its log and replicated state.
@@ -16,7 +17,7 @@ func (r *registry) openNode(ctx context.Context) (err error) {
 	c.Settings.Security = r.settings.security()
 	c.Release, c.Seams, c.Tokens = r.process.Release, r.process.faults.Seams(), r.signedTokens()
 	c.Jobs = &r.jobs.health
-	c.CurrentUsers = func(ctx context.Context) func(string) bool { return r.auth.CurrentUsers(ctx) } // r.auth is set later
+	c.CurrentUsers = func(ctx context.Context) *meta.KnownUsers { return r.auth.CurrentUsers(ctx) } // r.auth is set later
 	if sim := r.process.Simulation; sim != nil {
 		c.TimeScale, c.Skip = simulatedTimeScale, sim.Skipped()
 	}

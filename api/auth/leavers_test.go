@@ -1,0 +1,147 @@
+package auth
+
+import (
+	"crypto/rand"
+	"crypto/sha256"
+	"errors"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/pontoon-registry/pontoon/meta/policy"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+const confirmAnn = "confirm_accounts {accounts {subject: 'user:ann' account {source: 'htpasswd'}}}"
+
+// restart starts a node with a file that has ben and some other lines, and lets it record the file.
+func (l *ledger) restart(t *testing.T, node, lines string) *testNode {
+	d := l.newNodeWithFile(t, node, file(t, lines+entry(t, "ben", "ben")))
+	d.expect(errors.Join(d.revokeLines(t.Context()), d.recordUsers(t.Context())), "nil")
+	return d
+}
+
+func (d *testNode) wantUpgradeFinding(l *ledger, want string) {
+	d.t.Helper()
+	v := l.State().View()
+	defer v.Close()
+	findings, err := v.CheckUpgradeWith(time.Now().UnixNano(), d.CurrentUsers(d.t.Context()))
+	d.expect(findings, want)
+	d.expect(err, "nil")
+}
+
+func TestLeaversTokenStaysSuspendedAcrossRestartsAndFinalization(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := newLedgerAtVersion11(t)
+		leaver := as("ann", l.issue("user:ann", ""))
+		l.restart(t, "n1", "")
+		d := l.restart(t, "n1", entry(t, "ann", "namesake"))
+		namesake := as("ann", l.issue("user:ann", ""))
+		d.wantPull(leaver, "create a new token")
+		d.wantPull(namesake, "yes")
+		d.wantUpgradeFinding(l, "user:ann")
+		l.do("raise_version {version: 12}")
+		d = l.newNode(t, "n2")
+		d.wantPull(leaver, "create a new token")
+		d.wantPull(namesake, "yes")
+	})
+}
+
+func TestConfirmationResumesTheTokensOfAUserWhoWasAbsentAtFinalization(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := newLedgerAtVersion11(t)
+		token := as("ann", l.issue("user:ann", ""))
+		d := l.newNodeWithFile(t, "n1", file(t, entry(t, "ben", "ben")))
+		d.wantUpgradeFinding(l, "user:ann")
+		d.run()
+		time.Sleep(time.Second)
+		l.do("raise_version {version: 12}")
+		time.Sleep(time.Minute)
+		d.setFile(entry(t, "ann", "ann"))
+		d.wantPull(token, "pontoon user confirm")
+		l.do(confirmAnn)
+		d.wantPull(token, "yes")
+	})
+}
+
+func TestSameLineResumesTokensAfterFinalization(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l, ann := newLedgerAtVersion11(t), entry(t, "ann", "ann")
+		token := as("ann", l.issue("user:ann", ""))
+		l.newNodeWithFile(t, "n1", file(t, ann)).run().setFile("")
+		l.restart(t, "n2", "")
+		l.do("raise_version {version: 12}")
+		l.restart(t, "n2", ann).wantPull(token, "yes")
+		l.restart(t, "n2", entry(t, "ann", "changed")).wantPull(token, "yes")
+	})
+}
+
+func TestOldCopyOfTheFileDoesNotReviveALeaverWithoutRoles(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l, ann := newLedger(t), entry(t, "ann", "ann")
+		l.restart(t, "n1", ann+entry(t, "not a subject*", "x"))
+		l.restart(t, "n1", "")
+		standby := l.newNodeWithFile(t, "n1", file(t, ann)) // the sites can have the same node names
+		standby.cfg.Standby = true
+		standby.wantPull(as("ann", "ann"), "former user")
+		l.do("remove_roles {subject: 'user:ann'}")
+		l.restart(t, "other", ann).wantPull(as("ann", "ann"), "former user")
+		l.restart(t, "n1", ann).wantPull(as("ann", "ann"), "yes")
+		standby.wantPull(as("ann", "ann"), "yes")
+	})
+}
+
+func TestRolesGrantedAfterARemovalAreNotReserved(t *testing.T) {
+	withProviders(t, func(d *testNode, l *ledger, _ *fakeProviders) {
+		l.restart(d.t, "n1", entry(d.t, "dan", "first"))
+		l.restart(d.t, "n1", "")
+		l.do(roleOfDan)
+		l.newNodeWithFile(d.t, "n1", file(d.t, entry(d.t, "dan", "second"))).wantPull(as("dan", "second"), "yes")
+		d.wantPull(as("dan", "d"), "yes")
+	})
+}
+
+func TestFileThatIsRewrittenInStepsRemovesNoUser(t *testing.T) {
+	withProviders(t, func(d *testNode, l *ledger, _ *fakeProviders) {
+		l.do(roleOfDan)
+		token := as("dan", l.issue("user:dan", ""))
+		d.run().setFile(entry(d.t, "dan", "first"))
+		for range 2 * flushInterval / time.Second {
+			rewrite(d.t, d.cfg.Path, entry(d.t, "ben", "ben"))
+			time.Sleep(time.Second)
+		}
+		d.setFile(entry(d.t, "dan", "second"))
+		d.wantPull(as("dan", "second"), "yes")
+		d.wantPull(token, "yes")
+	})
+}
+
+func TestTokenOfAnInactiveSingleSignOnUserStopsAfterAWarning(t *testing.T) {
+	const day = 24 * time.Hour
+	withProviders(t, func(d *testNode, _ *ledger, _ *fakeProviders) {
+		l, gil := newLedgerAtVersion11(d.t), &Person{"gil", "1", []string{"dev"}}
+		d.cfg.Ledger = l
+		l.do(`apply_policy {sections: 'rules' policy {rules {name: 'r' who: 'group:dev' role: 'admin' repositories: '**'}}}`)
+		d.exchange(idToken("", gil))
+		token := as("gil", l.issueFrom("user:gil", "corp"))
+		time.Sleep(80 * day)
+		d.wantPull(token, "yes")
+		d.wantUpgradeFinding(l, "of user:gil (days left: 0)")
+		l.do("raise_version {version: 12}")
+		d.wantPull(token, "must log in again")
+		d.expect(d.checkTokenSignOns(d.t.Context()), "nil")
+		d.wantPull(as("gil", l.issueFrom("user:gil", "corp")), "yes")
+		d.exchange(idToken("", gil))
+		time.Sleep(31 * day)
+		d.wantPull(token, "yes")
+		d.expect(d.checkTokenSignOns(d.t.Context()), "of user:gil (days left: 29)")
+	})
+}
+
+// issueFrom creates a personal token for a user of an identity provider, as an admin does on a node.
+func (l *ledger) issueFrom(subject, source string) string {
+	secret, sum := policy.NewSecret(subject, sha256.Sum256([]byte(rand.Text())))
+	l.do("issue_secret {subject: '"+subject+"' secret {source: '"+source+"'}}",
+		func(c *metav1.Command) { c.GetIssueSecret().Secret.Sha256 = sum[:] })
+	return secret
+}
