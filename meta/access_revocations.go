@@ -79,7 +79,8 @@ func narrowsPulls(old, next *metav1.VerdictPolicy) bool {
 }
 
 func checksMorePulls(old, next admissionRule) bool {
-	return !old.GetRefusePulls() || !coversAll(old.GetRepositories(), next.GetRepositories()) || narrowsFilter(next.GetTags(), old.GetTags())
+	return !old.GetRefusePulls() || !coversAll(old.GetRepositories(), next.GetRepositories()) ||
+		narrowsFilter(next.GetTags(), old.GetTags())
 }
 
 // needsOtherSignatures reports whether an image may meet old but not next. isKept tests that a signer's signatures count for both.
@@ -109,7 +110,8 @@ func tightensGate(old, next *metav1.Gate) bool {
 
 // coversAll reports whether each of the repository patterns is covered by one of wide.
 func coversAll(wide, patterns []string) bool {
-	return slices.Equal(wide, patterns) || !slices.ContainsFunc(patterns, func(pattern string) bool { return !policy.Covers(wide, pattern) })
+	return slices.Equal(wide, patterns) ||
+		!slices.ContainsFunc(patterns, func(pattern string) bool { return !policy.Covers(wide, pattern) })
 }
 
 // anyByName reports whether test is true for an entry and the entry of others with the same name, which may be nil.
