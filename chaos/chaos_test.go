@@ -120,6 +120,9 @@ func newChaosRun(t *testing.T) *chaosRun {
 	if err != nil {
 		t.Fatal(err)
 	}
+	if names == "" {
+		kinds = slices.DeleteFunc(kinds, func(f fault) bool { return given < f.firstSeed })
+	}
 	for i := range kinds {
 		kinds[i].exclusive = kinds[i].exclusive || *chaosBalanced
 	}

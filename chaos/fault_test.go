@@ -17,6 +17,8 @@ type fault struct {
 	name   string
 	weight int              // relative frequency; 0: only if -chaos.faults names it
 	hold   [2]time.Duration // minimum and maximum time until it is healed; zero: 1 s to 6 s
+	// firstSeed is the lowest seed that has the fault by default, so that the seeds of earlier runs keep their plans.
+	firstSeed uint64
 	// exclusive means that no other fault may overlap, because this one removes a disk, a majority or the store.
 	exclusive bool
 	// confined means that only the claimed nodes are affected, so all others must keep serving manifests by digest (I13).
@@ -51,7 +53,7 @@ func faults() []fault {
 		all[i].network = true
 	}
 	all = slices.Concat(killFaults(), all, processFaults(), memberFaults(), snapshotFaults(), internalFaults(), cacheFaults(),
-		replicaFaults(), regionFaults())
+		replicaFaults(), regionFaults(), degradedFaults())
 	for i := range all {
 		all[i].confined = all[i].confined || slices.Contains(confinedFaults(), all[i].name)
 	}
