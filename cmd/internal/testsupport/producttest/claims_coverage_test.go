@@ -9,12 +9,13 @@ import (
 )
 
 // fixedClaimSeeds cover claimCases.
-const fixedClaimSeeds = "80003,80018,80021,80033,80042,80072"
+const fixedClaimSeeds = "80003,80018,80021,80033,80042,80072,100016,100022"
 
 // claimInputs lists the inputs that are not a kind of operation. Each counts only if it has reached a check.
 var claimInputs = []string{
 	"pull rule", "push rule", "replicated cosign tag", "pruned object", "applied description", "skipped object",
 	"partial outage", "total outage", "changed pull of an untagged image", "changed pull of a pinned image",
+	"suppressed vulnerability",
 }
 
 // claimChecks lists the kinds of operation after which each invariant must have been checked.
@@ -32,6 +33,13 @@ var claimChecks = map[model.Invariant][]string{
 	renameKeepsReplicated: {"rename"},
 	rulesStayInProject:    {"publish"},
 	aliasEndsWithProject:  {"delete-project"},
+	denialsAreListed:      {"list-violations"},
+	denialsRemain:         {"delete-and-restore", "change-scanners", "attach-vex"},
+	scannersKeepPull:      {"change-scanners"},
+	pulledTagsAreKept:     {"build"},
+	imagesAreNoReferrer:   {"add-self-tags"},
+	namesakeGetsNothing:   {"reuse-name", "change-issuer"},
+	leaverSendsNothing:    {"abandon-webhook"},
 }
 
 // claimKey separates the counters of claims from those of the model's kinds.

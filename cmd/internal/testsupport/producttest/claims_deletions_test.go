@@ -16,8 +16,9 @@ import (
 )
 
 const (
-	erasedIsGone model.Invariant = "a permanently deleted image cannot be pulled"
-	undoRestores model.Invariant = "the undo of a deletion restores every pull and signature"
+	erasedIsGone    model.Invariant = "a permanently deleted image cannot be pulled"
+	remainsAreNamed model.Invariant = "a deletion that is called permanent leaves no unlisted platform"
+	undoRestores    model.Invariant = "the undo of a deletion restores every pull and signature"
 )
 
 var (
@@ -79,9 +80,13 @@ func (c claimCall) checkErased(ctx context.Context, command string, images []str
 			continue
 		}
 		t := pullTarget{repo: c.Repo, image: image}
-		inIndex := slices.ContainsFunc(after.targets(), func(t pullTarget) bool { return slices.Contains(model.Images[t.image].Children, image) })
-		if !inIndex && !after.isTagged(c.Repo, image) && !c.isPinned(ctx, c.Repo, image) {
+		if !after.isInIndex(t) && !after.isTagged(c.Repo, image) && !c.isPinned(ctx, c.Repo, image) {
 			c.check(erasedIsGone, !after.succeeded(t), "%s can be pulled after %q", t, out)
+		}
+		for _, platform := range model.Images[image].Children {
+			if c.Kind == "erase" && after.succeeded(pullTarget{repo: c.Repo, image: platform}) {
+				c.check(remainsAreNamed, strings.Contains(exceptions, digestOf(platform)), "%s can be pulled after %q", platform, out)
+			}
 		}
 	}
 	return nil

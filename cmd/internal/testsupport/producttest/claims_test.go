@@ -33,6 +33,7 @@ type claimRun struct {
 	trashLimits map[string]int64              // by project
 	newRules    map[string][]string           // the protections that each project has added since a repository last left it
 	purged      []string                      // the images that were emptied from a trash, with their platforms
+	deployed    []string                      // the pulled tags of model.BuildRepo, oldest first
 	gatewayURL  string
 	outageMode  atomic.Pointer[string] // of the gateway; nil while it works
 }
@@ -68,11 +69,29 @@ var claimExecutors = map[string]func(claimCall, context.Context) error{
 	"configure-cache":        claimCall.configureCache,
 	"pull-cache":             claimCall.pullCache,
 	"outage":                 claimCall.outage,
+	"list-violations":        claimCall.listViolations,
+	"delete-and-restore":     claimCall.deleteAndRestore,
+	"change-scanners":        claimCall.changeScanners,
+	"attach-vex":             claimCall.attachVEX,
+	"build":                  claimCall.build,
+	"add-self-tags":          claimCall.addSelfTags,
+	"reuse-name":             claimCall.reuseName,
+	"change-issuer":          claimCall.changeIssuer,
+	"abandon-webhook":        claimCall.abandonWebhook,
 }
 
 func claimConfig(ops []model.Op) site.Config {
 	config := siteConfig(ops)
-	config.Scanner = config.Scanner || slices.ContainsFunc(ops, func(op model.Op) bool { return op.Kind == "apply-files" })
+	for _, op := range ops {
+		switch op.Kind {
+		case "apply-files", "change-scanners":
+			config.Scanner = true
+		case "attach-vex":
+			config.Scanner, config.Settings["scan.trustvex"] = true, `["**"]`
+		case "change-issuer", "abandon-webhook":
+			config.Issuer = model.Issuer
+		}
+	}
 	config.Settings["trash.keep"], config.PeerSettings["trash.keep"] = "24h", "24h"
 	config.Settings["gc.grace"] = claimGrace.String()
 	config.Settings["gc.untagged"] = strconv.FormatBool(ops[0].Mode == "gc.untagged")

@@ -23,6 +23,7 @@ const maintained model.Invariant = "maintenance of the stores has its documented
 func (d *drill) maintain(ctx context.Context, mode string) error {
 	procedures := map[string]func(context.Context) error{
 		"cancel-scrub": d.cancelScrub, "swap-stores": d.swapStores, "approve-deletions": d.approveDeletions,
+		"replace-marker": d.replaceMarker, "keep-one-region": d.keepOneRegion,
 	}
 	err := procedures[mode](ctx)
 	if err == nil {

@@ -51,6 +51,8 @@ func setRetention(ctx context.Context, c *call) ([]string, error) {
 		rule.KeepAlways = true
 	case "newest":
 		rule.KeepNewest, rule.DeleteAfter = int32(c.N), new(int64)
+	case "last-pulled":
+		rule.KeepLastPulled, rule.DeleteAfter = int32(c.N), new(int64)
 	default:
 		rule.DeleteAfter = new(int64(c.Duration()))
 	}

@@ -48,7 +48,7 @@ type claimTopic func() []func()
 
 // generateClaims returns operations for two or three topics. With more, their rules would reject most operations.
 func generateClaims(seed uint64, steps int) []Op {
-	g := &claimGen{Gen: &Gen{Rand: rand.New(rand.NewPCG(seed, 0))}}
+	g := &claimGen{Gen: &Gen{Rand: rand.New(rand.NewPCG(seed, 0)), seed: seed}}
 	g.places = []Op{{Repo: "team/app"}, {Repo: "team/app"}, {Repo: "prod/app"}}
 	g.add(Op{Kind: "check-claims", Mode: pick(g.Gen, "", "gc.untagged", "gc.untagged")})
 	g.addReader(0)
@@ -57,6 +57,10 @@ func generateClaims(seed uint64, steps int) []Op {
 	}
 	generators := []func(){g.push, g.push, g.push, g.push, g.sign, g.pin, g.delete}
 	topics := []claimTopic{g.policies, g.git, g.renames, g.deletions, g.replication, g.caches, g.restrictions}
+	if isLifecycleSeed(seed) {
+		topics = g.lifecycleTopics()
+		steps = steps * 2 / 3 // Their operations take longer.
+	}
 	for _, i := range g.Perm(len(topics))[:pick(g.Gen, 2, 3, 3)] {
 		generators = append(generators, topics[i]()...)
 	}
@@ -119,6 +123,9 @@ func (g *claimGen) push() {
 	op.Name, op.N = g.oneOf("", "k1", "k1", "k2"), len(g.ops)
 	g.pushes = append(g.pushes, op)
 	g.add(op)
+	if isLifecycleSeed(g.seed) && g.chance(25) {
+		g.add(Op{Kind: "add-self-tags", Repo: op.Repo, Image: op.Image})
+	}
 }
 
 func (g *claimGen) sign() {

@@ -26,6 +26,8 @@ var (
 		WithReplica: {"cancel-scrub", "swap-stores", "approve-deletions"},
 		WithRegions: {"cancel-scrub"},
 	}
+	// RegionProcedures has the modes that follow those of WithRegions from firstLifecycleSeed on.
+	RegionProcedures = []string{"replace-marker", "keep-one-region"}
 	// Damages lists the modes of the operation damage.
 	Damages = []string{"delete", "truncate", "corrupt", "unreadable"}
 )
@@ -95,6 +97,11 @@ func (g *Gen) maintenance(layout string) (ops []Op) {
 	}
 	for _, i := range g.Perm(len(Procedures[layout])) {
 		ops = append(ops, Op{Kind: "maintain", Mode: Procedures[layout][i]})
+	}
+	if layout == WithRegions && isLifecycleSeed(g.seed) {
+		for _, i := range g.Perm(len(RegionProcedures)) {
+			ops = append(ops, Op{Kind: "maintain", Mode: RegionProcedures[i]})
+		}
 	}
 	return ops
 }

@@ -22,6 +22,9 @@ const (
 // Scanner is a vulnerability scanner that follows https://github.com/goharbor/pluggable-scanner-spec, version 1.1.
 // It does not pull images, and its reports are ready immediately.
 type Scanner struct {
+	// URL is empty unless Config.Scanner is set.
+	URL string
+
 	mu         sync.Mutex          // guards the fields below
 	severities map[string][]string // by manifest digest
 	reportsNew bool

@@ -73,6 +73,7 @@ type World struct {
 	serving  sync.WaitGroup
 
 	issuerKey *ecdsa.PrivateKey
+	userLines []byte // of Admin and Config.Users
 
 	mu sync.Mutex // guards called
 	// called holds the admin methods that clients have called.
@@ -90,7 +91,8 @@ func Open(ctx context.Context, c Config) (*World, error) {
 	w.servers = &serverNetwork{Network: w.network, peerAddress: w.network.AddHost("peer.test").String() + ":443"}
 	settings := map[string]string{}
 	if c.Scanner {
-		settings["scan.scanners"] = fmt.Sprintf("[{name: %s, url: %q}]", ScannerName, w.Serve("scanner.test", w.Scanner.handler()))
+		w.Scanner.URL = w.Serve("scanner.test", w.Scanner.handler())
+		settings["scan.scanners"] = fmt.Sprintf("[{name: %s, url: %q}]", ScannerName, w.Scanner.URL)
 	}
 	w.Receiver.URL = w.Serve("receiver.test", &w.Receiver)
 	maps.Copy(settings, c.Settings)
@@ -119,6 +121,20 @@ func (w *World) writeUsers() error {
 		if user != Admin {
 			file = fmt.Appendf(file, "%s:%s\n", user, hash)
 		}
+	}
+	w.userLines = file
+	return w.SetExtraUsers()
+}
+
+// SetExtraUsers replaces the users that the htpasswd file has in addition to Admin and Config.Users. Each gets a new hash of Password.
+func (w *World) SetExtraUsers(names ...string) error {
+	file := slices.Clone(w.userLines)
+	for _, name := range names {
+		hash, err := bcrypt.GenerateFromPassword([]byte(Password), bcrypt.MinCost)
+		if err != nil {
+			return err
+		}
+		file = fmt.Appendf(file, "%s:%s\n", name, hash)
 	}
 	return os.WriteFile(filepath.Join(w.dir, "htpasswd"), file, 0o600)
 }
