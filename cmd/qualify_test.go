@@ -38,6 +38,7 @@ qualify() { "$QUALIFY" fragile 'good SIZE=2'; echo "exit $?"; }
 		{"reject uncommitted code", "touch fixed; qualify", `^The files differ .*\nexit 2`},
 		{"a change outdates results", "commit; LIMIT=0 qualify", `^missing .*\nmissing .*\n0 of 2 .*\nexit 1`},
 		{"accept older results", "SINCE=HEAD~2 qualify", `^make fragile.*\npassed .*\npassed .*\n2 of 2 .*\nexit 0`},
+		{"reject changes after all jobs have passed", "touch new; SINCE=HEAD~2 qualify; rm new", `^The files differ .*\nexit 2`},
 		{"stop at the limit", `LIMIT=5 "$QUALIFY" endless || echo failure`, `\nout of time .*\n0 of 1 .*\nfailure`},
 		{"generate the table", "cat chaos/RECORD.md",
 			`^before\n<!--.*\n\n.*command.*\n.*\n.*endless.*out of time.*\n.*fragile.*passed.*\n.*good SIZE=2.*passed.*\n\n<!--.*\nafter\n$`},
