@@ -1,6 +1,7 @@
 package scan
 
 import (
+	"net/url"
 	"slices"
 	"strings"
 
@@ -15,7 +16,8 @@ import (
 
 // isAnyImage is like isImage, but ignores names, tags and hashes.
 func (c component) isAnyImage(d *document) bool {
-	if strings.Contains(c.id, "sha256") || strings.Contains(c.id, "sha512") {
+	id, _ := url.PathUnescape(c.id) // an invalid ID has no digest
+	if strings.Contains(id, "sha256:") || strings.Contains(id, "sha512:") {
 		return component{id: c.id}.isImage(d)
 	}
 	return strings.HasPrefix(c.id, "pkg:oci/") || strings.HasPrefix(c.id, "pkg:docker/")
