@@ -218,6 +218,9 @@ func (p *pair) subjectOf(ctx context.Context, r route, reference string) (meta.D
 		image, err := p.source.lookup(ctx, r.from, subject.String())
 		return image.digest, err
 	}
+	if len(p.rule.GetExceptTags()) > 0 && copiesPinned(p.rule) {
+		return subject, nil // `cosign copy` also tags an excluded image with its digest, possibly before it sets the excluded tag
+	}
 	tagged, err := p.source.lookup(ctx, r.from, reference)
 	if tagged.digest == subject {
 		return "", err

@@ -90,3 +90,17 @@ func TestAPushRuleWithoutRepositoriesFailsVerification(t *testing.T) {
 		})
 	}
 }
+
+func TestASelfTagDoesNotPublishAnExcludedImage(t *testing.T) {
+	withMirrorRig(t, plainRegistry, func(w *mirrorRig) {
+		w.create("m", pushRule("**", "far:", exceptTags("internal")))
+		internal := w.image("1")
+		w.publish(internal, "team/app", "sha256-"+internal.Digest.Encoded())
+		waitForMirrors()
+		w.publish(internal, "team/app", "internal")
+		w.push("team/app:public", "2")
+		waitForMirrors()
+		w.wantRemoteTags("team/app", "public")
+		w.wantVerified("m")
+	})
+}
