@@ -140,7 +140,7 @@ func (c *call) proxySignatures(before *manifestInfo) (*manifestInfo, error) {
 		if meta.KindOf(c.policyDenial(before.policy)) == metav1.Kind_KIND_DENIED {
 			c.Proxy.FetchVEX(ctx, c.proxied, before.digest)
 		}
-		return c.Proxy.FetchSignatures(ctx, c.proxied, before.digest, before.policy.Refusal != nil && !head)
+		return c.Proxy.FetchSignatures(ctx, c.proxied, before.digest, before.policy.Refusal != nil && (!head || c.isRuntimePull()))
 	})
 	info, err := c.lookupManifest("", before.digest, head)
 	info.tag = before.tag

@@ -281,3 +281,15 @@ func TestOnlyARequestedPreheatCountsAsAPull(t *testing.T) {
 		})
 	}
 }
+
+func TestARuntimeWaitsForTheSignaturesOfASlowUpstream(t *testing.T) {
+	run(t, func(w *testCluster) {
+		c := newPullCase(w)
+		w.requireSignatures()
+		w.signWithCosign(c.index.Descriptor)
+		c.publish()
+		w.up.Fail("", ".sig", 0, remotetest.Slow(3*time.Second))
+		accept := c.index.MediaType + ", " + c.platform.MediaType
+		w.nodes[0].want(200, http.MethodHead, v1, "As", viewer, "User-Agent", "containerd/v2", "Accept", accept)
+	})
+}

@@ -40,32 +40,40 @@ func (s *evictionScan) upstreamWorks(ctx context.Context, img image) bool {
 const maxProbedTags = 100
 
 // mayBeLastCopy reports whether the cache keeps removed tags, and the upstream does not confirm all tags of an image.
+// It checks the digest of an image that never had a tag, because a runtime that pulls TAG@DIGEST does not send the tag.
 func (s *evictionScan) mayBeLastCopy(ctx context.Context, img image) bool {
 	if !s.proxy.GetKeepRemovedTags() || img.Digest == "" {
 		return false
 	}
 	var from *meta.Proxied
-	var tags []string
+	var references []string
 	err := s.viewLocal(ctx, func(v *meta.View) (err error) {
 		from, _ = v.Proxies().Of(img.repository) // nil if the cache may no longer serve the repository
-		tags, err = v.TagsOf(img.repository, img.Digest, maxProbedTags+1)
+		references, err = v.TagsOf(img.repository, img.Digest, maxProbedTags+1)
+		if len(references) > 0 || err != nil {
+			return err
+		}
+		former, err := v.TagsEver(img.repository, img.Digest)
+		if len(former) == 0 {
+			references = []string{img.Digest.String()}
+		}
 		return err
 	})
 	if err != nil || from == nil {
 		return err != nil
 	}
-	isWithdrawn := func(tag string) bool { return !s.withdrawn[img.repository+":"+tag].IsZero() }
-	if len(tags) > maxProbedTags || slices.ContainsFunc(tags, isWithdrawn) || !s.upstreamWorks(ctx, img) {
+	isWithdrawn := func(reference string) bool { return !s.withdrawn[img.repository+":"+reference].IsZero() }
+	if len(references) > maxProbedTags || slices.ContainsFunc(references, isWithdrawn) || !s.upstreamWorks(ctx, img) {
 		return true
 	}
 	health.Allow(ctx, upstreamTimeout)
 	ctx, cancel := context.WithTimeout(ctx, upstreamTimeout)
 	defer cancel()
 	client, err := s.cfg.Upstream(ctx, s.proxy.GetRemote())
-	for i := 0; i < len(tags) && err == nil; i++ {
-		_, err = client.HeadManifest(ctx, from.Upstream, tags[i])
+	for i := 0; i < len(references) && err == nil; i++ {
+		_, err = client.HeadManifest(ctx, from.Upstream, references[i])
 		if errors.Is(err, remote.ErrNotFound) {
-			s.withdrawn[img.repository+":"+tags[i]] = time.Now()
+			s.withdrawn[img.repository+":"+references[i]] = time.Now()
 		}
 	}
 	return err != nil

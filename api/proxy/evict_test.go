@@ -243,3 +243,21 @@ func TestTheSizeLimitDoesNotEvictARemovedTagThatIsKept(t *testing.T) {
 		w.equal("cached", fmt.Sprint(w.has(offered.Descriptor), w.has(removed.Descriptor)), "false true")
 	})
 }
+
+func TestTheLastCopyOfAnImageThatIsPulledByDigestIsKept(t *testing.T) {
+	run(t, func(w *testCluster) {
+		w.must(w.setProxy(func(p *metav1.Proxy) { p.Keep, p.KeepRemovedTags = int64(time.Hour), true }))
+		offered, removed, n := w.up.AddImage("app", "", []byte("1")), w.up.AddImage("app", "", []byte("2")), w.nodes[0]
+		replaced := w.up.AddImage("app", "nightly", []byte("3"))
+		n.lead()
+		n.pull(offered.Digest.String(), offered)
+		n.pull(removed.Digest.String(), removed)
+		n.pull("nightly", replaced)
+		time.Sleep(2 * fresh)
+		n.pull("nightly", w.up.AddImage("app", "nightly", []byte("4")))
+		w.up.Remove("app", removed.Digest.String())
+		w.up.Remove("app", replaced.Digest.String())
+		time.Sleep(90 * time.Minute)
+		w.equal("cached", fmt.Sprint(w.has(offered.Descriptor), w.has(removed.Descriptor), w.has(replaced.Descriptor)), "false true false")
+	})
+}

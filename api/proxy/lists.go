@@ -11,6 +11,7 @@ import (
 	godigest "github.com/opencontainers/go-digest"
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 
+	"github.com/pontoon-registry/pontoon/blobs/remote"
 	"github.com/pontoon-registry/pontoon/meta"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
@@ -84,21 +85,45 @@ func (f *fetcher) listTags(ctx context.Context) (tags []string, _ error) {
 	return slices.Compact(tags), nil
 }
 
-// Referrers is like Tags for the referrers of a manifest, sorted by digest. A repository that the upstream lacks has
-// none. If the upstream denies access, Referrers returns an error, because an empty list would claim that the image is
-// unsigned.
+// Referrers is like Tags for the referrers of a manifest, sorted by digest. A manifest that the upstream lacks keeps
+// its recorded referrers. If the upstream denies access, Referrers returns an error, because an empty list would claim that the
+// image is unsigned.
 func (p *Proxy) Referrers(ctx context.Context, from *meta.Proxied, subject meta.Digest, _ bool) ([]ocispec.Descriptor, Doubt, error) {
 	all, doubt, err := fetchList(ctx, p, &p.referrers, from, subject, func(ctx context.Context, f *fetcher) ([]ocispec.Descriptor, error) {
 		all, err := f.listReferrers(ctx, subject)
+		if err == nil || errors.Is(err, remote.ErrNotFound) {
+			all, err = f.keepReferrersIfDeleted(ctx, subject, all)
+		}
 		return all, f.upstreamError(ctx, metav1.Noun_NOUN_REPOSITORY, "repository "+from.Upstream, err)
 	})
-	switch {
-	case isAbsentUpstream(err):
-		return nil, Doubt{}, nil
-	case isUnknown(err): // a 404 would mean that the referrers API is unsupported
+	if isUnknown(err) { // a 404 would mean that the referrers API is unsupported
 		return nil, Doubt{}, meta.Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_PROXY, "%v", err)
 	}
 	return all, doubt, err
+}
+
+// keepReferrersIfDeleted returns the listed referrers, or the recorded ones if the upstream has deleted some along with their subject.
+// The cache still serves the subject, which needs its signatures and VEX documents.
+func (f *fetcher) keepReferrersIfDeleted(
+	ctx context.Context, subject meta.Digest, listed []ocispec.Descriptor,
+) ([]ocispec.Descriptor, error) {
+	row, err := f.listing(ctx, f.from, subject)
+	if len(row.GetList()) == 0 {
+		return listed, err
+	}
+	recorded, _ := decodeList[ocispec.Descriptor](row.GetList()) // an unreadable record is replaced
+	digests := digestsOf(listed)
+	if !slices.ContainsFunc(digestsOf(recorded), func(d meta.Digest) bool { return !slices.Contains(digests, d) }) {
+		return listed, nil
+	}
+	switch _, err := f.client.HeadManifest(ctx, f.from.Upstream, subject.String()); {
+	case errors.Is(err, remote.ErrNotFound):
+		return recorded, nil
+	case err == nil, errors.Is(err, remote.ErrDenied), f.isPolicyDenial(err):
+		return listed, nil
+	default:
+		return nil, err
+	}
 }
 
 // listReferrers reads all pages of the upstream's list of referrers.

@@ -170,3 +170,19 @@ func TestASignatureTagThatAppearsIsNoLongerReportedAbsent(t *testing.T) {
 		w.goOffline().want(503, http.MethodGet, path)
 	})
 }
+
+func TestReferrersOutlastAnImageThatTheUpstreamDeletes(t *testing.T) {
+	run(t, func(w *testCluster) {
+		n, image := w.nodes[0], w.up.AddImage("app", "v1")
+		withdrawn := w.up.AddReferrer("app", image.Descriptor, notation, []byte("first"))
+		kept := w.up.AddReferrer("app", image.Descriptor, notation, []byte("second"))
+		n.pull("v1", image)
+		w.up.Remove("app", withdrawn.Digest.String())
+		w.equal("after a withdrawal", n.referrers(image.Descriptor), "1 current")
+		w.up.Remove("app", kept.Digest.String())
+		w.up.Remove("app", image.Digest.String())
+		w.equal("after the image's deletion", w.nodes[1].referrers(image.Descriptor), "1 current")
+		w.up.Fail("", "/app/", 0, remotetest.Status(http.StatusNotFound))
+		w.equal("after the repository's deletion", w.nodes[2].referrers(image.Descriptor), "1 current")
+	})
+}
