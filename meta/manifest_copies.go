@@ -45,6 +45,30 @@ func promotedCopy(from string, row *metav1.Manifest) *metav1.ManifestCopy {
 	return c
 }
 
+// maxSourceNames limits the tags, and the aliases, that a copy records.
+const maxSourceNames = 100
+
+// withSourceNames adds the names by which a VEX document can refer to its image in a repository that it was promoted out of. Its
+// statements then keep applying after that repository is renamed or deleted.
+func (t *change) withSourceNames(c *metav1.ManifestCopy, from string, d Digest, row *metav1.Manifest) *metav1.ManifestCopy {
+	if t.system.GetVersion() < version12 || !slices.Contains(c.GetPromotedFrom(), from) || !t.hasVEX(d, row) {
+		return c
+	}
+	add := func(names, more []string) []string {
+		for _, name := range more {
+			if len(names) < maxSourceNames && !slices.Contains(names, name) {
+				names = append(names, name)
+			}
+		}
+		return names
+	}
+	tags, _, _ := t.guard(from).imageTags(d, true, maxWalk)
+	c = proto.CloneOf(c)
+	c.SourceTags = add(c.GetSourceTags(), tags)
+	c.SourceAliases = add(c.GetSourceAliases(), t.formerNames(from).GetAliases())
+	return c
+}
+
 // pushedCopy describes a manifest that the command pushes. It is nil if the pusher is the author of all layers.
 func (t *txn) pushedCopy(c *metav1.PutManifest, m manifestRefs, old *metav1.Manifest) *metav1.ManifestCopy {
 	// Mirrors and imports push through the distribution API with Pontoon's user agent. A client that imitates it only

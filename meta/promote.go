@@ -44,7 +44,7 @@ func (t *txn) promoteContent(c *metav1.PromoteContent) (*metav1.Result, error) {
 		if old == nil {
 			copied = promotedCopy(from, row)
 		}
-		return t.unpackManifest(to, d, t.packManifest(from, d, row), old, copied)
+		return t.unpackManifest(to, d, t.packManifest(from, d, row), old, t.withSourceNames(copied, from, d, row))
 	}
 	rest := c.GetManifests()
 	for _, v := range c.GetTags() { // set each tag right after its manifest: webhooks report such a pair of events as one push
@@ -122,7 +122,9 @@ type promotionPlanner struct {
 
 func (p *promotionPlanner) addAttachments(subject Digest) {
 	for _, d := range p.v.referrersOf(p.From, subject) {
-		p.addImage(d, 0)
+		if !p.v.MatchesVEXStrictly() || !p.v.Proxies().IsWithdrawnVEX(p.From, d) {
+			p.addImage(d, 0)
+		}
 	}
 	for _, tag := range tagsOfSubject(subject) {
 		if d := Digest(p.v.tag(p.From, tag).GetDigest()); d != "" && p.shouldSetTag(tag, d) {

@@ -168,7 +168,7 @@ func (r renamer) copyManifest(key, value []byte) (int, error) {
 // copyManifestState copies the rows of a manifest that can change while writes are paused, and returns the number of its pins.
 // Verification results and VEX statements are copied as in a promotion.
 func (t *change) copyManifestState(from, to string, d Digest, row *metav1.Manifest) int {
-	row.Copy = promotedCopy(from, row)
+	row.Copy = t.withSourceNames(promotedCopy(from, row), from, d, row)
 	t.put(inRepository(nil, rangeManifest, to, d), row)
 	if pulls := t.pulls(from, d); pulls.GetCount() > 0 {
 		t.put(inRepository(nil, rangePulls, to, d), pulls)

@@ -32,6 +32,8 @@ type scanCheck struct {
 	unreadVEX, mayLoseVEX bool
 	// borrowsVEX is true if a statement was ignored because its document is not attached within the image.
 	borrowsVEX bool
+	// exceedsVEXLimit is true if the documents of other indexes may have displaced the image's own.
+	exceedsVEXLimit bool
 }
 
 // checkVulnerabilities evaluates a vulnerability policy. Reports count even if their scanner is unavailable now.
@@ -112,6 +114,9 @@ func (sc *scanCheck) mayOmit(report *metav1.Report) bool {
 func (sc *scanCheck) denial() string {
 	all := sc.tree(sc.image).all
 	switch {
+	case len(sc.Findings) > 0 && sc.exceedsVEXLimit:
+		const advice = "%s (only the newest %d VEX documents of all indexes with this platform are read: attach a new one to this image)"
+		return fmt.Sprintf(advice, sc.formatFindings(), MaxDocuments)
 	case len(sc.Findings) > 0 && sc.borrowsVEX:
 		return sc.formatFindings() + " (the VEX document of another index does not count: attach it to this image)"
 	case len(sc.Findings) > 0:

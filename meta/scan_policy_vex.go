@@ -58,6 +58,7 @@ func (sc *scanCheck) suppressed(s *metav1.Scanner, platform Digest, f *metav1.Fi
 	}
 	isBorrowed := applies && statement.GetVexDocuments() != 0 && statement.GetVexDocuments()&vex.own == 0
 	sc.borrowsVEX = sc.borrowsVEX || isBorrowed
+	sc.exceedsVEXLimit = sc.exceedsVEXLimit || (isBorrowed && len(vex.row.GetDocuments()) >= MaxDocuments)
 	return applies && !isBorrowed
 }
 
@@ -102,8 +103,13 @@ func documentBits(documents []*metav1.Document, manifest Digest) (bits uint32) {
 
 func (ev *evaluator) isNewVEX(repository string, d Digest) bool {
 	row := ev.manifest(repository, d)
+	return row != nil && ev.now < row.GetPushed().GetWallTime()+vexWait && ev.hasVEX(d, row)
+}
+
+// hasVEX reports whether a layer of a manifest is a VEX document.
+func (r *rows) hasVEX(d Digest, row *metav1.Manifest) bool {
 	isVEX := func(l annotatedDescriptor) bool {
 		return DocumentOf(row, l.MediaType, l.Annotations).GetKind() == "vex"
 	}
-	return row != nil && ev.now < row.GetPushed().GetWallTime()+vexWait && slices.ContainsFunc(ev.annotatedManifest(d).Layers, isVEX)
+	return slices.ContainsFunc(r.annotatedManifest(d).Layers, isVEX)
 }

@@ -1,7 +1,10 @@
 package meta
 
 import (
+	"bytes"
 	"cmp"
+	"compress/flate"
+	"encoding/json"
 	"slices"
 
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
@@ -92,6 +95,21 @@ func (p Proxies) Listing(repository string, subject Digest) (*metav1.UpstreamLis
 	row := &metav1.UpstreamListing{}
 	v.read(inRepository(nil, rangeUpstreamListing, repository, subject), row)
 	return row, v.err
+}
+
+// IsWithdrawnVEX reports whether a cached manifest is a VEX document that the recorded list of its subject's referrers lacks.
+func (p Proxies) IsWithdrawnVEX(repository string, d Digest) bool {
+	row := p.v.manifest(repository, d)
+	if len(row.GetSubject()) == 0 {
+		return false
+	}
+	listing, _ := p.Listing(repository, Digest(row.GetSubject())) // the error is kept in rows.err
+	if len(listing.GetList()) == 0 || !p.v.hasVEX(d, row) {
+		return false
+	}
+	var referrers []annotatedDescriptor
+	err := json.NewDecoder(flate.NewReader(bytes.NewReader(listing.GetList()))).Decode(&referrers)
+	return err == nil && !slices.ContainsFunc(referrers, func(r annotatedDescriptor) bool { return r.Digest == d.String() })
 }
 
 // RecordsDenials reports whether the cluster version supports RecordUpstream.denial.

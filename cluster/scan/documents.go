@@ -1,10 +1,7 @@
 package scan
 
 import (
-	"bytes"
 	"cmp"
-	"compress/flate"
-	"encoding/json"
 	"fmt"
 	"math"
 	"path"
@@ -37,8 +34,8 @@ type document struct {
 	// subjects holds the platform manifest and the indexes that list it. The document is attached to subject.
 	subjects []meta.Digest
 	subject  meta.Digest
-	// copied is false if a client pushed it to the repository. sources are the repositories that it was promoted out of.
-	copied  bool
+	// copied is nil if a client pushed it to the repository. sources are the repositories that it was promoted out of.
+	copied  *metav1.ManifestCopy
 	sources []string
 	// names are those by which its statements can refer to the image.
 	names map[imageName]bool
@@ -62,31 +59,54 @@ type document struct {
 // imageName is the last part of a repository's name, with a tag that may be empty.
 type imageName struct{ name, tag string }
 
-// setNames gives the VEX documents the names of the image in their repositories, sources and aliases. If any document is trusted,
+// setNames gives the VEX documents the names of the image in their repositories, sources and aliases. For a trusted document,
 // only trusted repositories count, because a pusher could otherwise give the image the name of another product.
 func (c *Config) setNames(v *meta.View, found []document) error {
-	names := map[imageName]bool{}
+	all, trusted := map[imageName]bool{}, map[imageName]bool{}
 	for i, d := range found {
-		found[i].names = names
-		for _, repository := range append([]string{d.repository}, d.sources...) {
-			isTrusted := d.trusted && policy.Covers(c.HonourVEX, repository)
-			if !isVEX(d.Document) || (found[0].trusted && !isTrusted) { // trusted documents sort first
-				continue
-			}
-			tags, err := v.TagsEver(repository, d.subject)
-			aliases, aliasErr := v.AliasesOf(repository)
-			if err := cmp.Or(err, aliasErr); err != nil {
-				return err
-			}
-			aliases = slices.DeleteFunc(aliases, func(a *metav1.Alias) bool {
-				return isTrusted && !policy.Covers(c.HonourVEX, a.GetName())
-			})
-			for _, tag := range append(tags, "") {
-				names[imageName{path.Base(repository), tag}] = true
-				for _, alias := range aliases {
-					names[imageName{path.Base(alias.GetName()), tag}] = true
-				}
-			}
+		if !isVEX(d.Document) {
+			continue
+		}
+		found[i].names = all
+		err := d.addNames(v, all, func(string) bool { return true })
+		if d.trusted && err == nil {
+			found[i].names = trusted
+			err = d.addNames(v, trusted, func(repository string) bool { return policy.Covers(c.HonourVEX, repository) })
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// addNames adds the names that the image has in the selected repositories, or had there when the document was promoted.
+func (d *document) addNames(v *meta.View, names map[imageName]bool, selected func(repository string) bool) error {
+	add := func(repository string, tags []string) {
+		if !selected(repository) {
+			return
+		}
+		names[imageName{path.Base(repository), ""}] = true
+		for _, tag := range tags {
+			names[imageName{path.Base(repository), tag}] = true
+		}
+	}
+	for _, source := range slices.Concat(d.sources, d.copied.GetSourceAliases()) {
+		add(source, d.copied.GetSourceTags())
+	}
+	for _, name := range append([]string{d.repository}, d.sources...) {
+		repository := v.Access().Resolve(name)
+		if !selected(repository) {
+			continue
+		}
+		tags, err := v.TagsEver(repository, d.subject)
+		aliases, aliasErr := v.AliasesOf(repository)
+		if err := cmp.Or(err, aliasErr); err != nil {
+			return err
+		}
+		add(repository, tags)
+		for _, alias := range aliases {
+			add(alias.GetName(), tags)
 		}
 	}
 	return nil
@@ -108,7 +128,7 @@ func (c *Config) evaluateTrust(d *document, copied *metav1.ManifestCopy) {
 	if layers := copied.GetLayers(); copied == nil || (len(layers) > 0 && !slices.ContainsFunc(layers, d.isLayer)) {
 		return
 	}
-	d.copied, d.sources = true, copied.GetPromotedFrom()
+	d.copied, d.sources = copied, copied.GetPromotedFrom()
 	if len(d.sources) == 0 {
 		d.sources = []string{d.repository}
 	}
@@ -260,7 +280,7 @@ func (s *search) searchManifest(d meta.Digest, place string) error {
 		}
 		doc.Place, doc.Manifest, doc.pushed, doc.position = place, d.Bytes(), row.GetPushed().GetIndex(), len(s.found)
 		s.evaluateTrust(&doc, meta.CopyOf(row))
-		if place == "referrer" && isVEX(doc.Document) && doc.trusted && s.isDeletedUpstream(d) {
+		if place == "referrer" && isVEX(doc.Document) && doc.trusted && s.v.Proxies().IsWithdrawnVEX(doc.repository, d) {
 			doc.distrust("the upstream no longer lists it")
 			doc.deletedUpstream = true
 		}
@@ -274,14 +294,6 @@ func (s *search) searchManifest(d meta.Digest, place string) error {
 		}
 	}
 	return err
-}
-
-// isDeletedUpstream reports whether a pull-through cache has recorded a list of the subject's referrers that lacks a manifest.
-func (s *search) isDeletedUpstream(d meta.Digest) bool {
-	row, _ := s.v.Proxies().Listing(s.template.repository, s.template.subject) // a storage error is not lost: the view keeps it
-	var referrers []ocispec.Descriptor
-	isKnown := len(row.GetList()) > 0 && json.NewDecoder(flate.NewReader(bytes.NewReader(row.GetList()))).Decode(&referrers) == nil
-	return isKnown && !slices.ContainsFunc(referrers, func(r ocispec.Descriptor) bool { return r.Digest.String() == d.String() })
 }
 
 func (s *search) isSignature(d meta.Digest) bool {

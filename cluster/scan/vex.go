@@ -62,7 +62,7 @@ func (d *document) matchStatements(all []statement, byID map[string][]*metav1.Fi
 
 // takesEffect reports whether a statement is trusted, or is a withdrawal that a client pushed to the repository.
 func (s statement) takesEffect() bool {
-	return s.from.trusted || (!s.from.copied && s.suppression() == "")
+	return s.from.trusted || (s.from.copied == nil && s.suppression() == "")
 }
 
 // withdraws reports whether a statement ends the suppression by another. It wins a tie, because copies lose the order of pushes.

@@ -68,6 +68,56 @@ func TestVEXMayNameAnAlias(t *testing.T) {
 	})
 }
 
+func TestPromotedVEXOutlastsItsSource(t *testing.T) {
+	const step = `continue_rename {from: "team/web" repository: "old/shop" limit: 300}`
+	for _, commands := range [][]string{
+		{`delete_repository {repository: "team/web" limit: 1000}`},
+		{`start_rename {from: "team/web" repository: "old/shop"}`, step, step, step},
+	} {
+		withHarness(t, func(w *harness) {
+			w.trustVEX("team/**")
+			d := w.image("team/web", "1.0")
+			w.attach("team/web", d, typeVEX, `{"statements": [{"vulnerability": "CVE-1", "status": "fixed", "products": ["pkg:docker/web@1.0"]}]}`)
+			w.must(w.promote("team/web", d, "prod/app", "rc"))
+			for _, command := range commands {
+				w.do("%s", command)
+			}
+			w.start()
+			w.wait(soon)
+			w.wantMove("prod/app", d, moveAllowed)
+		})
+	}
+}
+
+func TestAVEXWithdrawalMayNameTheTarget(t *testing.T) {
+	withHarness(t, func(w *harness) {
+		w.trustVEX("a/build")
+		d := w.image("a/build", "v")
+		w.attach("a/build", d, typeVEX, vexOf("fixed", "2020"))
+		w.must(w.promote("a/build", d, "b/app", "rc"))
+		w.attach("b/app", d, typeVEX, `{"timestamp": "2021-01-01T00:00:00Z",
+			"statements": [{"vulnerability": "CVE-1", "status": "affected", "products": ["pkg:oci/app"]}]}`)
+		w.wait(soon)
+		w.wantMove("b/app", d, moveDenied)
+	})
+}
+
+func TestADenialNamesTheLimitOfVEXDocuments(t *testing.T) {
+	withHarness(t, func(w *harness) {
+		w.trustVEX("a/x")
+		platforms := []object{describe(meta.MediaTypeImage, w.image("a/x", "v"))}
+		var builds []meta.Digest
+		for i := range maxDocuments + 1 {
+			builds = append(builds, w.put("a/x", "", object{"manifests": platforms, "annotations": object{"build": fmt.Sprint(i)}}))
+			w.attach("a/x", builds[i], typeVEX, vexOf("fixed", "2020"))
+		}
+		w.wait(soon)
+		if err := w.promote("a/x", builds[0], "b/x", "prod"); !strings.Contains(fmt.Sprint(err), "newest 32") {
+			t.Errorf("the promotion returns %v", err)
+		}
+	})
+}
+
 func TestVEXMatchesTheEpochOfAnRPM(t *testing.T) {
 	for version, want := range map[string]bool{"1:3.0-24": true, "3.0-24": true, "2:3.0-24": false} {
 		c := component{id: "pkg:rpm/redhat/openssl@3.0-24?arch=x86_64&epoch=1"}
@@ -132,6 +182,10 @@ func TestCachedVEXEndsWhenTheUpstreamDeletesIt(t *testing.T) {
 			w.start()
 			w.wait(soon)
 			w.wantMove("hub/app", d, want)
+			target := fmt.Sprint("prod/app", len(referrers))
+			w.must(w.promote("hub/app", d, target, "rc"))
+			w.wait(soon)
+			w.wantMove(target, d, want)
 		}
 	})
 }

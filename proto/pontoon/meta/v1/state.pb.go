@@ -2382,7 +2382,10 @@ type ManifestCopy struct {
 	PromotedFrom []string `protobuf:"bytes,2,rep,name=promoted_from,json=promotedFrom,proto3" json:"promoted_from,omitempty"`
 	Incomplete   bool     `protobuf:"varint,3,opt,name=incomplete,proto3" json:"incomplete,omitempty"`
 	// If not empty, only these layers were copied, and a client has added the others.
-	Layers        [][]byte `protobuf:"bytes,4,rep,name=layers,proto3" json:"layers,omitempty"`
+	Layers [][]byte `protobuf:"bytes,4,rep,name=layers,proto3" json:"layers,omitempty"`
+	// For a VEX document: its image's tags in promoted_from, and the aliases of those repositories. Since version 12.
+	SourceTags    []string `protobuf:"bytes,5,rep,name=source_tags,json=sourceTags,proto3" json:"source_tags,omitempty"`
+	SourceAliases []string `protobuf:"bytes,6,rep,name=source_aliases,json=sourceAliases,proto3" json:"source_aliases,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2441,6 +2444,20 @@ func (x *ManifestCopy) GetIncomplete() bool {
 func (x *ManifestCopy) GetLayers() [][]byte {
 	if x != nil {
 		return x.Layers
+	}
+	return nil
+}
+
+func (x *ManifestCopy) GetSourceTags() []string {
+	if x != nil {
+		return x.SourceTags
+	}
+	return nil
+}
+
+func (x *ManifestCopy) GetSourceAliases() []string {
+	if x != nil {
+		return x.SourceAliases
 	}
 	return nil
 }
@@ -5701,14 +5718,17 @@ const file_pontoon_meta_v1_state_proto_rawDesc = "" +
 	"\x06nature\x18\x0f \x01(\x0e2\x1f.pontoon.meta.v1.ManifestNatureR\x06nature\x12)\n" +
 	"\x10signature_hashes\x18) \x03(\fR\x0fsignatureHashes\x12&\n" +
 	"\findex_window\x18* \x01(\x03H\x00R\vindexWindow\x88\x01\x01B\x0f\n" +
-	"\r_index_window\"\x87\x01\n" +
+	"\r_index_window\"\xcf\x01\n" +
 	"\fManifestCopy\x12\x1a\n" +
 	"\bexternal\x18\x01 \x01(\bR\bexternal\x12#\n" +
 	"\rpromoted_from\x18\x02 \x03(\tR\fpromotedFrom\x12\x1e\n" +
 	"\n" +
 	"incomplete\x18\x03 \x01(\bR\n" +
 	"incomplete\x12\x16\n" +
-	"\x06layers\x18\x04 \x03(\fR\x06layers\"\xe0\x02\n" +
+	"\x06layers\x18\x04 \x03(\fR\x06layers\x12\x1f\n" +
+	"\vsource_tags\x18\x05 \x03(\tR\n" +
+	"sourceTags\x12%\n" +
+	"\x0esource_aliases\x18\x06 \x03(\tR\rsourceAliases\"\xe0\x02\n" +
 	"\x03Tag\x12\x16\n" +
 	"\x06digest\x18\x01 \x01(\fR\x06digest\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x04R\brevision\x12.\n" +
