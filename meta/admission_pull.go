@@ -67,6 +67,9 @@ func (v *View) JudgePullOf(repository, tag string, d Digest, body []byte, now in
 
 func (ev *evaluator) evaluatePull(rules []admissionRule, tag string, d Digest, body []byte) Pull {
 	ev.pulling, ev.pulled, ev.pulledBody = true, d, body
+	if isSelfTag(tag, d) && ev.system.GetVersion() >= version12 {
+		tag = ""
+	}
 	tags, cut := ev.tagsOfPull(rules, tag, d)
 	var p Pull
 	var failed []Ruling

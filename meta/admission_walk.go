@@ -49,7 +49,8 @@ func (v *View) WalkImages(
 		decidedByTags := !inIndex && slices.ContainsFunc(tags, func(tag string) bool { return SubjectOfTag(tag) == "" })
 		ev := v.evaluatorWith(nil, repository, 0)
 		if decidedByTags && set == OtherImages && ev.extendsRevocations() {
-			decidedByTags = !v.hasPrefix(v.life(repository).key(rangeFormerTag, d)) && len(v.restoredTags(repository, d)) == 0
+			decidedByTags = !v.hasPrefix(v.life(repository).key(rangeFormerTag, d)) && len(v.restoredTags(repository, d)) == 0 &&
+				!isCached(v.repository(repository))
 		}
 		selected := [...]bool{PinnedImages: pinned, OtherImages: !pinned && !decidedByTags, ListedImages: untagged}
 		if !selected[set] || !ev.isImage(d) {

@@ -110,7 +110,9 @@ func (a ages) isExempt(d Digest) bool {
 	if m.Config != nil && m.Config.MediaType == helmConfigType {
 		return false
 	}
-	underFallbackTag := slices.ContainsFunc(a.tagsOf(a.repository, d, 1), func(tag string) bool { return SubjectOfTag(tag) != "" })
+	underFallbackTag := slices.ContainsFunc(a.tagsOf(a.repository, d, 1), func(tag string) bool {
+		return SubjectOfTag(tag) != "" && (!isSelfTag(tag, d) || a.system.GetVersion() < version12)
+	})
 	return ev.isAttachment(d) || (underFallbackTag && !ev.disguised(d))
 }
 

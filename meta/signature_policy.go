@@ -34,6 +34,8 @@ type signatureInfo struct {
 	// contents is the result of checkContents, valid once descended is set.
 	contents  Ruling
 	descended bool
+	// revokedPlatforms is the result of platformsIfAllRevoked.
+	revokedPlatforms []Digest
 	// bySigner and withIndexes cache the results of evaluateSigner and evaluateLineage by the signer's name.
 	bySigner, withIndexes map[string]signerResult
 	// anyRevocation is the result of searchRevocation, valid once searched is set.
@@ -97,6 +99,7 @@ func (ev *evaluator) checkContents(d Digest) Ruling {
 	reason := ""
 	switch {
 	case ev.pulling: // each platform is pulled and evaluated separately, provided that it is known to belong to the index
+		all = append([]Digest{d}, ev.signatureInfo(d).revokedPlatforms...)
 		if ev.hasBody(d) && isIndex(ev.manifest(ev.repository, d)) {
 			reason = ev.unreadable(d)
 		}
@@ -120,7 +123,10 @@ func (ev *evaluator) checkContents(d Digest) Ruling {
 func (ev *evaluator) checkSignatures(rule *metav1.Requirement, d Digest) Ruling {
 	info := ev.signatureInfo(d)
 	if !info.descended {
-		info.revoked = cmp.Or(info.revoked, ev.indexRevocation(d))
+		if ev.extendsRevocations() {
+			info.revoked = cmp.Or(info.revoked, ev.indexRevocation(d))
+			info.revokedPlatforms = ev.platformsIfAllRevoked(d)
+		}
 		info.contents, info.descended = ev.checkContents(d), true
 	}
 	if info.contents.Standing != Met {

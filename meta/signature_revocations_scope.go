@@ -1,6 +1,7 @@
 package meta
 
 import (
+	"bytes"
 	"cmp"
 	"slices"
 
@@ -125,6 +126,27 @@ func (ev *evaluator) indexRevocation(d Digest) (revocation *metav1.Revocation) {
 	return revocation
 }
 
+// platformsIfAllRevoked returns the platforms of an index if all are revoked. The index is then denied, because a runtime with a local
+// copy requests no platform.
+func (ev *evaluator) platformsIfAllRevoked(index Digest) (platforms []Digest) {
+	isRevoked := func(child []byte) bool { return ev.imageRevoked(Digest(child)) != nil }
+	if !slices.ContainsFunc(ev.manifest(ev.repository, index).GetChildren(), isRevoked) {
+		return nil
+	}
+	for _, child := range ev.annotatedManifest(index).Manifests {
+		switch d, err := ParseDigest(child.Digest); {
+		case err != nil:
+			return nil
+		case child.Annotations["vnd.docker.reference.digest"] != "", ev.isAttachment(d): // a cache may lack the attestation
+		case isRevoked(d.Bytes()):
+			platforms = append(platforms, d)
+		default:
+			return nil
+		}
+	}
+	return platforms
+}
+
 // failsByRevocation reports whether an image with a revocation does not meet a signature policy.
 func (ev *evaluator) failsByRevocation(rule admissionRule, d Digest) bool {
 	requirement, ok := rule.(*metav1.Requirement)
@@ -132,12 +154,29 @@ func (ev *evaluator) failsByRevocation(rule admissionRule, d Digest) bool {
 }
 
 // revokedUnderFormerTag reports whether a revoked image fails a rule that selects a former tag of the image or of its indexes.
+// In a pull-through cache, the image may have had any tag, because eviction ends its history.
 func (ev *evaluator) revokedUnderFormerTag(rule admissionRule, d Digest) bool {
-	if !ev.extendsRevocations() || ev.findRevocation(d) == nil {
+	requirement, ok := rule.(*metav1.Requirement)
+	if !ok || !ev.extendsRevocations() {
+		return false
+	}
+	inCache := isCached(ev.rows.repository(ev.repository))
+	if inCache && ev.hadRevokedSignature(requirement, d) {
+		return true
+	}
+	if ev.findRevocation(d) == nil && len(ev.platformsIfAllRevoked(d)) == 0 {
 		return false
 	}
 	tags := append(ev.formerTagNames(ev.life(ev.repository), d), ev.restoredTags(ev.repository, d)...)
-	return appliesToAnyTag(rule, tags) && ev.failsByRevocation(rule, d)
+	return ev.failsByRevocation(rule, d) && (appliesToAnyTag(rule, tags) || (inCache && ev.revokedForSigners(requirement, d)))
+}
+
+// hadRevokedSignature reports whether a manifest has a revoked signature by a signer of a rule, or had one before its eviction.
+func (ev *evaluator) hadRevokedSignature(rule *metav1.Requirement, d Digest) bool {
+	return slices.ContainsFunc(ev.signaturesOfDeleted(ev.repository, d), func(j *metav1.Judgement) bool {
+		isSigner := func(name string) bool { return bytes.Equal(j.GetSigner(), signerNamed(ev.policy, name).GetId()) }
+		return slices.ContainsFunc(rule.GetSigners(), isSigner) && ev.signatureRevoked(j) != nil
+	})
 }
 
 // formerTagNames returns the former tags of a manifest and of its indexes in a life.
@@ -175,9 +214,11 @@ func (r *rows) restoredTags(repository string, d Digest) (tags []string) {
 // revocation. A revoked signature does not concern a policy for other tags and other signers.
 func (ev *evaluator) concernsRevocation(rule *metav1.Requirement, d Digest) bool {
 	tags, cut := ev.tagsOfPull([]admissionRule{rule}, "", d)
-	if cut || appliesToAnyTag(rule, tags) || ev.revokedUnderFormerTag(rule, d) {
-		return true
-	}
+	return cut || appliesToAnyTag(rule, tags) || ev.revokedUnderFormerTag(rule, d) || ev.revokedForSigners(rule, d)
+}
+
+// revokedForSigners reports whether an image that was checked is revoked, or its signature by a signer of a rule is.
+func (ev *evaluator) revokedForSigners(rule *metav1.Requirement, d Digest) bool {
 	isRequired := func(j *metav1.Judgement) bool { return slices.Contains(rule.GetSigners(), j.GetSignerName()) }
 	return ev.signatureInfo(d).contents.Revoked || ev.searchRevocation(d, isRequired) != nil
 }

@@ -209,3 +209,29 @@ func TestARevocationOutlastsARestoreIntoAReusedName(t *testing.T) {
 		}
 	}
 }
+
+func TestARevocationOutlastsAnEviction(t *testing.T) {
+	for _, kind := range []string{"IMAGE", "KEY"} {
+		c := newAdmissionFixture(t, signedProdPulls)
+		c.by = Fetcher()
+		c.must(c.text(`set_proxy {proxy {repositories: "a/**" allow: "**"}}`))
+		bad := c.release("bad")
+		c.must(c.text(`evict_image {repository: %q digest: %s judged: %d}`, app, quoted(bad.Bytes()), c.view().Index()))
+		c.must(c.revoke(kind, map[string][]byte{"IMAGE": bad.Bytes(), "KEY": sumOf("ci")}[kind], ""))
+		c.pulls("", c.stored(bad), "denied")
+		c.pulls("", c.image("unsigned"), "quiet")
+	}
+}
+
+func TestAnIndexIsDeniedOnceAllItsPlatformsAreRevoked(t *testing.T) {
+	c := newAdmissionFixture(t, signedProdPulls)
+	amd, arm, provenance := c.image("amd64"), c.image("arm64"), c.attestation("provenance")
+	index := c.releaseIndex(amd, arm, provenance)
+	c.must(c.move(index))
+	c.must(c.revoke("IMAGE", amd.Bytes(), ""))
+	c.pulls("prod", index, "quiet")
+	c.must(c.revoke("IMAGE", arm.Bytes(), ""))
+	c.pulls("prod", index, "denied")
+	c.must(c.move(c.release("fix")))
+	c.pulls("", index, "denied")
+}

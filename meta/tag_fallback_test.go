@@ -89,3 +89,17 @@ func TestASelfTagKeepsItsImageBeforeVersion12(t *testing.T) {
 		}
 	}
 }
+
+func TestASelfTagCountsAsTheDigest(t *testing.T) {
+	c := newAdmissionFixture(t, twoSigners+signedPulls)
+	d := c.imageOf("application/vnd.cncf.flux.config.v1+json", "application/vnd.cncf.flux.content.v1.tar+gzip", "flux", "")
+	tag := tagsOfSubject(d)[0]
+	c.must(c.put(app, d, tag))
+	if c.view().InUse(app, d) {
+		t.Error("the artifact is in use")
+	}
+	if c.view().Proxies().ages(&Proxied{Repository: app}).isExempt(d) {
+		t.Error("the artifact is exempt from a minimum age")
+	}
+	c.pulls(tag, d, "denied")
+}

@@ -56,9 +56,9 @@ func (v *View) Descendants(repository string, d Digest) ([]Digest, error) {
 	return all[1:], v.err
 }
 
-// InUse reports whether a manifest has a tag, or is in an index of the repository.
+// InUse reports whether a manifest has a tag other than its self tag, or is in an index of the repository.
 func (v *View) InUse(repository string, d Digest) bool {
-	return len(v.tagsOf(repository, d, 1)) > 0 || len(v.parents(repository, d, 1)) > 0
+	return v.isTagged(repository, d) || len(v.parents(repository, d, 1)) > 0
 }
 
 func (m Remnants) lives() []Life {

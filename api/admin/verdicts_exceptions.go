@@ -122,11 +122,33 @@ func (s verdictService) SetRevocation(ctx context.Context, req *adminv1.SetRevoc
 			out.Warnings = []string{"until the upgrade is finalized, revoked images are still replicated, and their platforms and " +
 				"former releases can be pulled by digest: upgrade all nodes, and run `pontoon cluster finalize`"}
 		}
+		if !req.GetLift() && row.GetWhat() == metav1.Revoked_REVOKED_IMAGE {
+			out.Warnings = append(out.Warnings, v.warnOfIndexes(row.GetRepositories(), meta.Digest(row.GetId()))...)
+		}
 	})
 	if err == nil {
 		_, err = propose(ctx, s.ledger, c)
 	}
 	return out, err
+}
+
+// warnOfIndexes names some indexes that list a revoked platform. Their pulls do not reveal a host's platform.
+func (v callerView) warnOfIndexes(pattern string, platform meta.Digest) (warnings []string) {
+	const maxSearched = 100
+	repositories, _ := v.RepositoriesWith(platform, maxSearched) // the view keeps storage errors
+	for _, repository := range repositories {
+		if !policy.Covers([]string{pattern}, repository) || !v.rights.Allows(policy.Pull, repository) {
+			continue
+		}
+		indexes, _ := v.Users(repository, platform, maxNamesInMessage)
+		for _, index := range indexes {
+			if index != platform && len(warnings) < maxNamesInMessage {
+				warnings = append(warnings, "the index "+repository+"@"+index.String()+
+					" lists this image: if it has other platforms, revoke it too, or hosts with a local copy can still start the image")
+			}
+		}
+	}
+	return warnings
 }
 
 // checkRevocable rejects an alias, because pulls by an alias follow the revocations of the new name.

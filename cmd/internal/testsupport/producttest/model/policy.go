@@ -100,12 +100,14 @@ func (s *Site) evaluate(rule PolicyRule, repo, image string, manifests []string)
 	return s.evaluateForPull(rule, repo, image, manifests)
 }
 
-// evaluateForPull ignores revoked platforms, whose pulls are checked separately.
+// evaluateForPull ignores revoked platforms, whose pulls are checked separately, unless all are revoked.
 func (s *Site) evaluateForPull(rule PolicyRule, repo, image string, manifests []string) compliance {
+	platforms := Images[image].Children
+	isValid := func(platform string) bool { return !s.revoked([]string{platform}, repo) }
 	switch {
 	case rule.Key == "":
 		return s.scanResult(rule, repo, image)
-	case !s.signed(rule.Key, image, manifests, repo):
+	case !s.signed(rule.Key, image, manifests, repo), len(platforms) > 0 && !slices.ContainsFunc(platforms, isValid):
 		return unmet
 	case s.delaysVerifications():
 		return max(undecided, s.deletedIndexResult(image, manifests, repo))

@@ -170,6 +170,11 @@ func (s *Site) revocationOf(key string, w Write) compliance {
 
 // checkFormerTagsOnPull applies the signature rules of the former tags of a revoked image and its indexes.
 func (s *Site) checkFormerTagsOnPull(p *Prediction, op Op, r *Repo, image string) {
+	for _, rule := range s.Policies {
+		if rule.Key != "" && s.isCache(op.Repo) && match(rule.Repos, op.Repo) { // a cached image may have had any tag
+			p.require(min(undecided, s.revocationOf(rule.Key, Write{Repo: op.Repo, Image: image})), PolicyOnPull)
+		}
+	}
 	for i, f := range slices.Concat(r.History, s.mergedTags) {
 		if f.Tag == "" || !slices.Contains(withChildren(f.Image), image) {
 			continue
