@@ -173,7 +173,7 @@ var emptyRanges = []string{
 	"adopted store", "faulty", "imported credential", "imported credential name", "imported login", "seen", "served", "unverified",
 	// The workload does not use the features of these, so their growth is unchecked.
 	"delegated entry", "join token", "mirror upload", "package list", "part page", "range 0x39", "range 0x3c", "region copy",
-	"scrub finding", "superseded piece", "ticket",
+	"restored tag", "scrub finding", "superseded piece", "ticket",
 }
 
 // growthPage is the only list of exceptions, so that the manual cannot disagree with the test.
