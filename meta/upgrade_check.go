@@ -87,6 +87,8 @@ func (v *View) CheckUpgrade(now int64) ([]UpgradeFinding, error) { return v.Chec
 type KnownUsers struct {
 	// InFile reports whether the node's htpasswd file has a user.
 	InFile func(subject string) bool
+	// Lines has the fingerprints of that file by user name.
+	Lines map[string]string
 	// IsCurrent reports whether no new LDAP entry can take a name.
 	IsCurrent func(subject string) bool
 }
@@ -116,7 +118,13 @@ func (v *View) CheckUpgradeWith(now int64, known *KnownUsers) (findings []Upgrad
 		effect:  "suspends the personal tokens of these users, who are or were missing from an htpasswd file",
 		advice:  "revoke the tokens of users who have left, and run `pontoon user confirm NAME` afterwards for users who return",
 	}
-	for _, check := range append(slices.Clip(upgradeChecks), vacated, suspended) {
+	rejected := upgradeCheck{
+		version: version12,
+		find:    func(v *View, _ int64) []string { return v.usersWithLinesToReject(known) },
+		effect:  "ignores the htpasswd lines with the names of these LDAP or OIDC users",
+		advice:  "give the lines other names",
+	}
+	for _, check := range append(slices.Clip(upgradeChecks), vacated, suspended, rejected) {
 		if v.system.GetVersion() >= check.version {
 			continue
 		}

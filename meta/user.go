@@ -213,6 +213,9 @@ func (t localUsers) importAll(c *metav1.ImportUsers) (*metav1.Result, error) {
 		if err := t.setPassword(subject, row, u.GetPassword(), ""); err != nil {
 			return nil, err
 		}
+		if line := t.tx.access().UnsetLine(subject); line != "" { // only since version 12, where the proposer compares the line
+			accounts(t).resumeLine(subject, line)
+		}
 		t.save(subject, row)
 		t.event(metav1.Action_ACTION_IMPORT_USER, subject)
 		created++

@@ -5,6 +5,7 @@ import (
 	"crypto/sha256"
 	"maps"
 	"slices"
+	"strings"
 
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
@@ -15,17 +16,20 @@ import (
 // UnknownLine is recorded for a user who left the file before version 12. No line has this fingerprint.
 const UnknownLine = "unknown"
 
-const htpasswdRecords = "htpasswd file"
+// FileUnset follows the line in a removal if the node has no htpasswd file any more. That does not show that the user has left.
+const FileUnset = "-unset"
+
+const htpasswdRecords, removedLines = "htpasswd file", "removed line"
 
 // lastRemovalKey returns the key of a Secret with the last removed line of a name, the nodes that recorded it, and the epoch as its
-// description. The row outlasts the deletion of the user, because old copies of the file do.
+// description. Its source is FileUnset or empty. The row outlasts the deletion of the user, because old copies of the file do.
 func lastRemovalKey(subject string) []byte {
 	return addName(nameKey(nil, rangeExternalID, "last removal"), subject)
 }
 
 // removedLineKey returns the key of a Secret with the removed line for which the roles of a name are reserved.
 func removedLineKey(subject string) []byte {
-	return addName(nameKey(nil, rangeExternalID, "removed line"), subject)
+	return addName(nameKey(nil, rangeExternalID, removedLines), subject)
 }
 
 // htpasswdUserKey returns the prefix of a user's records. Each adds a node's name, and holds a SecretName with the line's
@@ -82,6 +86,28 @@ func (a Access) LastRemovedLine(subject string) string {
 	return cmp.Or(a.RemovedLine(subject), lookup[metav1.Secret](a.r, lastRemovalKey(subject)).GetRemovedLine())
 }
 
+// ReservedHtpasswdNames returns the subjects that have a RemovedLine and roles. It leaves a store error to View.Err.
+func (a Access) ReservedHtpasswdNames() (subjects []string) {
+	prefix := nameKey(nil, rangeExternalID, removedLines)
+	a.r.scan(prefix, nil, func(k, _ []byte) bool {
+		if subject, _ := cutName(k[len(prefix):]); a.rules.Names(subject) {
+			subjects = append(subjects, subject)
+		}
+		return true
+	})
+	return subjects
+}
+
+// UnsetLine returns the LastRemovedLine of a user who was in the file until it was removed from the configuration, and has not been
+// imported, moved or deleted since. Otherwise it returns "". It leaves a store error to View.Err.
+func (a Access) UnsetLine(subject string) string {
+	wasUnset := lookup[metav1.Secret](a.r, lastRemovalKey(subject)).GetSource() == FileUnset
+	if !wasUnset || a.IgnoresHtpasswd(subject) || len(a.htpasswdLines(subject)) == 0 || a.hasHtpasswdLine(subject) {
+		return ""
+	}
+	return a.LastRemovedLine(subject)
+}
+
 // htpasswdLines returns the HtpasswdLine of each node that has a record of a user.
 func (a Access) htpasswdLines(subject string) map[string]string {
 	prefix, lines := htpasswdUserKey(subject), map[string]string{}
@@ -105,22 +131,46 @@ func (a Access) hasHtpasswdLine(subject string) bool {
 	return false
 }
 
-// RejectsLine reports whether a line of a node's file has a name that is reserved for an account or for a removed line. A line that
-// has replaced an account before version 12 stays valid on all nodes. It leaves a store error to View.Err.
+// RejectsLine reports whether a line of a node's file has a name that is reserved for an account, a renamed user or a removed line.
+// A line that has replaced an account before version 12 stays valid on all nodes. It leaves a store error to View.Err.
 func (a Access) RejectsLine(subject, node, line string) bool {
 	if line == "" || a.system.GetVersion() < version12 || a.IgnoresHtpasswd(subject) {
 		return false
 	}
 	if a.Account(subject) != nil {
-		return !a.hasHtpasswdLine(subject) && !a.r.has(secretKey(nil, subject, line))
+		return !a.hasHtpasswdLine(subject) && !a.usedBeforeUpgrade(subject, line)
 	}
 	reserved, last := a.RemovedLine(subject), lookup[metav1.Secret](a.r, lastRemovalKey(subject))
 	if line == reserved || line == last.GetRemovedLine() { // A new node or another site may have an old copy of the file.
 		knowsUser := slices.Contains(last.GetNodes(), node) || a.r.has(addName(htpasswdUserKey(subject), node))
 		return !knowsUser || last.GetDescription() != a.system.GetEpoch()
 	}
-	return reserved != "" && a.rules.Names(subject) && line != a.HtpasswdLine(subject, node)
+	return line != a.HtpasswdLine(subject, node) && a.RejectsNewLines(subject)
 }
+
+// RejectsNewLines reports whether a name is reserved for a removed line or a renamed user. It leaves a store error to View.Err.
+func (a Access) RejectsNewLines(subject string) bool {
+	if a.RemovedLine(subject) != "" {
+		return a.hasRolesOrAutomations(subject)
+	}
+	return a.RenamedTo(subject) != "" && len(a.htpasswdLines(subject)) == 0
+}
+
+// NeedsLineRecord reports whether a node must record a line of its file. That is the case for a new line that is not rejected, and for
+// a line that only former members have removed. It leaves a store error to View.Err.
+func (a Access) NeedsLineRecord(subject, node, line string) bool {
+	if a.HtpasswdLine(subject, node) != line {
+		return !a.RejectsLine(subject, node, line)
+	}
+	if a.LastRemovedLine(subject) != line || !a.isMember(node) {
+		return false
+	}
+	others := a.htpasswdLines(subject)
+	maps.DeleteFunc(others, func(id, recorded string) bool { return recorded == line || !a.isMember(id) })
+	return len(others) == 0 && !a.RejectsLine(subject, node, line)
+}
+
+func (a Access) isMember(node string) bool { return a.r.has(nameKey(nil, rangeNode, node)) }
 
 // hasHtpasswdRoles reports whether the roles of a name belong to a present or former user of an htpasswd file.
 func (a Access) hasHtpasswdRoles(subject string) bool {
@@ -129,33 +179,44 @@ func (a Access) hasHtpasswdRoles(subject string) bool {
 
 // noteHtpasswdUser records a user's line or its removal. The records of former members are deleted.
 func (t accounts) noteHtpasswdUser(c *metav1.NotePassword) {
-	subject, line, node := c.GetSubject(), c.GetId(), t.tx.env.GetNodeId()
+	subject, node := c.GetSubject(), t.tx.env.GetNodeId()
+	line, unset := strings.CutSuffix(c.GetId(), FileUnset)
 	key, access := addName(htpasswdUserKey(subject), node), t.tx.access()
 	row := &metav1.SecretName{Subject: subject, Id: line}
+	isRepeated := line == access.LastRemovedLine(subject)
 	switch {
+	case !isRepeated && access.HtpasswdLine(subject, node) == "" && access.RejectsLine(subject, node, line):
+		return // a rejected line must not replace the records of the name's user
 	case c.GetRemoved():
 		row.Id = ""
-		if t.tx.rules.Names(subject) && access.RemovedLine(subject) == "" {
+		removal := &metav1.Secret{RemovedLine: line, Nodes: []string{node}}
+		if unset && isRepeated {
+			removal.Source = lookup[metav1.Secret](access.r, lastRemovalKey(subject)).GetSource()
+		} else if unset && line != UnknownLine {
+			removal.Source = FileUnset
+		}
+		if access.RemovedLine(subject) == "" {
 			t.tx.put(removedLineKey(subject), &metav1.Secret{RemovedLine: line})
 		}
-		t.suspendLine(subject, line, []string{node}, t.tx.index)
-	case access.HtpasswdLine(subject, node) != line && !access.RejectsLine(subject, node, line):
+		t.suspendLine(subject, removal, t.tx.index)
+	case access.NeedsLineRecord(subject, node, line):
 		t.resumeLine(subject, line)
 	}
-	if !t.tx.rules.Names(subject) {
+	if access.RemovedLine(subject) != "" && !access.hasRolesOrAutomations(subject) {
 		t.releaseRemovedLine(subject)
 	}
 	t.tx.noteRevocation(c.GetRemoved())
-	t.deleteHtpasswdRecords(subject, func(id string) bool { return !t.tx.has(nameKey(nil, rangeNode, id)) })
+	t.deleteHtpasswdRecords(subject, func(id string) bool { return !access.isMember(id) })
 	t.tx.put(key, row)
 }
 
-// suspendLine records that nodes have removed a line, and ties the personal tokens from up to a log index to it.
-func (t accounts) suspendLine(subject, line string, nodes []string, index uint64) {
-	t.tx.put(lastRemovalKey(subject), &metav1.Secret{RemovedLine: line, Nodes: nodes, Description: t.tx.system.GetEpoch()})
+// suspendLine records a removal, and ties the personal tokens from up to a log index to its line.
+func (t accounts) suspendLine(subject string, removal *metav1.Secret, index uint64) {
+	removal.Description = t.tx.system.GetEpoch()
+	t.tx.put(lastRemovalKey(subject), removal)
 	for _, s := range t.secretsOf(subject) {
 		if !s.Password() && s.GetSource() == "" && s.GetRemovedLine() == "" && s.GetCreated().GetIndex() <= index {
-			s.RemovedLine, s.Nodes = line, nodes
+			s.RemovedLine, s.Nodes = removal.GetRemovedLine(), removal.GetNodes()
 			t.tx.put(secretKey(nil, subject, s.ID), s.Secret)
 		}
 	}

@@ -82,7 +82,7 @@ func (a Access) MissingMarkers(node string, inFile func(subject string) bool, la
 // convertMarkers replaces the markers with removals.
 func (t accounts) convertMarkers() {
 	for _, s := range t.tx.access().secretsWhere("", func(s SecretItem) bool { return s.MarkedLine() != "" }) {
-		t.suspendLine(s.Subject, s.MarkedLine(), s.GetNodes(), s.GetCreated().GetIndex())
+		t.suspendLine(s.Subject, &metav1.Secret{RemovedLine: s.MarkedLine(), Nodes: s.GetNodes()}, s.GetCreated().GetIndex())
 		t.tx.del(secretKey(nil, s.Subject, s.ID))
 	}
 }
@@ -97,4 +97,27 @@ func (v *View) usersWithTokensToSuspend(known *KnownUsers) (subjects []string) {
 	}
 	slices.Sort(subjects)
 	return slices.Compact(subjects)
+}
+
+// usedBeforeUpgrade reports whether a line with the name of an account has a login or a personal token from before version 12.
+func (a Access) usedBeforeUpgrade(subject, line string) bool {
+	return len(a.secretsWhere(subject, func(s SecretItem) bool {
+		if s.Password() {
+			return s.ID == line
+		}
+		isOld := a.system.GetVersion() < version12 || s.GetCreated().GetIndex() <= a.system.GetUpgradeIndex()
+		return isOld && s.GetSource() == "" && s.GetRemovedLine() == "" && !s.Ended(a.wall)
+	})) > 0
+}
+
+// usersWithLinesToReject returns the accounts whose names have an unused line in the node's htpasswd file.
+func (v *View) usersWithLinesToReject(known *KnownUsers) []string {
+	if known == nil {
+		return nil
+	}
+	access := v.Access()
+	return slices.DeleteFunc(access.Accounts(), func(subject string) bool {
+		line := known.Lines[strings.TrimPrefix(subject, policy.KindUser)]
+		return line == "" || access.IgnoresHtpasswd(subject) || access.usedBeforeUpgrade(subject, line)
+	})
 }

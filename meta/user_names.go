@@ -147,22 +147,27 @@ func (a Access) NameReserved(subject string, at int64) bool {
 	if a.Identities() != nil {
 		return false
 	}
-	if a.rules.Names(subject) || a.IsDisabled(subject) {
+	if a.IsDisabled(subject) || a.hasRolesOrAutomations(subject) {
 		return true
 	}
-	creates := func(m *metav1.WebhookMaker) bool { return m.GetSubject() == subject && !m.GetGone() }
-	found := slices.ContainsFunc(a.r.namesMentioning(rangeWebhook, subject), func(name string) bool {
-		return creates(a.r.webhook(name).GetMaker())
-	})
-	found = found || slices.ContainsFunc(a.r.namesMentioning(rangeMirror, subject), func(name string) bool {
-		return creates(a.r.mirror(name).GetMaker())
-	})
+	found := false
 	_ = a.EachSecret(subject, func(s SecretItem) bool { // the error is kept in rows.err
 		found = found || (s.GetSource() != "" && !s.Ended(at))
 		return !found
 	})
 	return found || slices.ContainsFunc(a.robotSecrets(), func(s SecretItem) bool {
 		return !s.Ended(at) && (s.GetSuccessor() == subject || a.ActorNow(s.GetCreated()) == subject)
+	})
+}
+
+// hasRolesOrAutomations reports whether roles, mirrors or webhooks depend on a name.
+func (a Access) hasRolesOrAutomations(subject string) bool {
+	creates := func(m *metav1.WebhookMaker) bool { return m.GetSubject() == subject && !m.GetGone() }
+	found := a.rules.Names(subject) || slices.ContainsFunc(a.r.namesMentioning(rangeWebhook, subject), func(name string) bool {
+		return creates(a.r.webhook(name).GetMaker())
+	})
+	return found || slices.ContainsFunc(a.r.namesMentioning(rangeMirror, subject), func(name string) bool {
+		return creates(a.r.mirror(name).GetMaker())
 	})
 }
 

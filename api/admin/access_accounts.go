@@ -113,6 +113,7 @@ func (a accounts) knownSubjectsAfter(after string, n int) []string {
 		users,
 		a.state.AccountsAfter(after, n),
 		a.state.FormerNamesAfter(after, n),
+		a.state.ReservedHtpasswdNames(),
 		principalsOf(a.rules.Policy()),
 		a.state.SubjectsWithSecrets(after, n),
 		slices.Collect(maps.Keys(a.disabled)),

@@ -188,7 +188,7 @@ func (a *accessService) CheckAccess(ctx context.Context, req *adminv1.CheckAcces
 		if err != nil {
 			return err
 		}
-		out.Warnings = known.warnings()
+		out.Warnings = append(known.warnings(), known.tokenServerWarnings()...)
 		rights, err := v.Access().Rights(id)
 		if err == nil && v.isAlias(t.repository) {
 			return v.checkAliasAccess(out, rights, policy.Access{Repository: t.repository, Verb: verb})
@@ -253,7 +253,7 @@ func (a *accessService) ListGrants(ctx context.Context, req *adminv1.ListGrantsR
 	out := &adminv1.ListGrantsResponse{}
 	return out, a.viewAccounts(ctx, t.repository, func(v callerView, known accounts) error {
 		out.Protections = mapped(withoutOwners(v.rules().Protections(t.repository, t.tag)), v.reviewScope().showProtection)
-		out.Warnings = known.warnings()
+		out.Warnings = append(known.warnings(), known.tokenServerWarnings()...)
 		if v.isAlias(t.repository) {
 			out.Warnings = append(out.Warnings, v.aliasWarning(t.repository))
 		}

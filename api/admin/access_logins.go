@@ -23,6 +23,7 @@ type Elsewhere interface {
 // loginMethods describes how users log in to this node.
 type loginMethods struct {
 	required      bool
+	tokenServer   bool
 	hasUser       func(string) bool
 	readUsers     func() []string
 	htpasswdUsers func() []string
@@ -33,6 +34,7 @@ type loginMethods struct {
 
 func (c Config) loginMethods() loginMethods {
 	l := loginMethods{required: c.Users != nil, hasUser: c.HasUser, providers: c.Elsewhere, local: c.LocalUsers}
+	l.tokenServer = c.HasTokenServer
 	if c.Users != nil {
 		l.readUsers, l.htpasswdUsers = sync.OnceValue(c.Users), c.HtpasswdUsers
 	}
@@ -95,6 +97,14 @@ func (l loginMethods) warnings() []string {
 		return nil
 	}
 	return []string{"this node has no authentication (auth: none), so rules and secrets have no effect here; protections still apply"}
+}
+
+// tokenServerWarnings returns the warning for a review or revocation of access if a token server grants access too.
+func (l loginMethods) tokenServerWarnings() []string {
+	if !l.tokenServer {
+		return nil
+	}
+	return []string{"this does not cover the token server (auth.token), which grants access on its own: review or revoke that access there"}
 }
 
 // checkTrusts rejects a new trust mapping that no ID token could satisfy. Existing mappings are not checked, so that

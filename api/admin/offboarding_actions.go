@@ -27,6 +27,7 @@ var offboardingVerbs = map[adminv1.OffboardAction]string{
 
 // changeSubject returns the commands of the request's action, and sets o.after.
 func (o *offboarding) changeSubject() (commands []*metav1.Command, err error) {
+	o.warn(o.logins.tokenServerWarnings()...)
 	switch o.req.GetAction() {
 	case adminv1.OffboardAction_OFFBOARD_ACTION_REMOVE_MEMBER:
 		return o.removeMember()

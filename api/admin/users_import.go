@@ -66,8 +66,8 @@ func (v callerView) selectNewUsers(users []*metav1.ImportedUser, out *adminv1.Im
 			deleted = append(deleted, subject)
 		case account != nil:
 			out.Problems = append(out.Problems, fmt.Sprintf("%s: the name belongs to a user of %s", subject, account.GetSource()))
-		case v.Access().RemovedLine(subject) != "":
-			out.Problems = append(out.Problems, subject+": has the roles of a removed line: first confirm or delete that user")
+		case v.Access().RejectsNewLines(subject) && v.Access().UnsetLine(subject) == "": // ReadHtpasswd has compared an unset line
+			out.Problems = append(out.Problems, subject+": is reserved for a removed or renamed user: first confirm or delete that user")
 		case subject == v.id.Subject:
 			caller = append(caller, u)
 		default:

@@ -86,8 +86,12 @@ func (a accounts) selectMoves(req *adminv1.MoveUsersRequest) (moves []*metav1.Us
 		moves = append(moves, &metav1.UserMove{Subject: userSubject(u.GetName()), NewSubject: userSubject(newName)})
 	}
 	if from := req.GetAllFrom(); from != "" {
-		for _, subject := range distinct(slices.Concat(a.subjects(), a.state.Accounts())) {
-			if a.sourceOf(subject) == from {
+		for _, subject := range distinct(slices.Concat(a.subjects(), a.state.Accounts(), a.state.ReservedHtpasswdNames())) {
+			source := a.sourceOf(subject)
+			if source == "" && a.state.UnsetLine(subject) != "" {
+				source = sourceHtpasswd
+			}
+			if source == from {
 				moves = append(moves, &metav1.UserMove{Subject: subject, NewSubject: subject})
 			}
 		}
@@ -161,7 +165,7 @@ func (s identityService) planMove(ctx context.Context, p *plannedMove, out *admi
 		if err != nil {
 			return err
 		}
-		if departure := p.departure(restarts, known.sources); departure != "" {
+		if departure := p.departure(known.state, restarts, known.sources); departure != "" {
 			if p.inBulk {
 				p.Outcome, p.Detail = outcomeSkipped, departure+", so only a move by name applies"
 				return nil
@@ -215,17 +219,25 @@ func (s identityService) prepareLogin(ctx context.Context, p *plannedMove) (note
 
 // departure describes the evidence that the user of a prepared move has left, or returns "" if there is none. An LDAP user whom the
 // directory has under the new name has not left.
-func (p *plannedMove) departure(restarts, sources []string) string {
+func (p *plannedMove) departure(state meta.Access, restarts, sources []string) string {
 	wasRenamed := p.to == policy.SourceLDAP && meta.IsSameUser(p.account, p.move.GetAccount())
 	switch {
 	case p.account.GetAbsent() && !wasRenamed:
 		return "has left " + p.from
-	case p.from == "" && len(restarts) > 0:
+	case p.from == "" && state.UnsetLine(p.move.GetSubject()) != "":
+	case p.from == "" && (len(restarts) > 0 || hadHtpasswdLine(state, p.move.GetSubject())):
 		return "has left the htpasswd file, or was deleted"
 	case p.from != policy.SourceLDAP && slices.Contains(sources, p.from) && len(restarts) > 0:
 		return "may have left " + p.from
 	}
 	return ""
+}
+
+// hadHtpasswdLine reports whether a name has a removed line, or a line whose removal is not recorded yet.
+func hadHtpasswdLine(state meta.Access, subject string) bool {
+	found := state.RemovedLine(subject) != ""
+	state.EachHtpasswdLine(func(other, _, line string) { found = found || (other == subject && line != "") })
+	return found
 }
 
 // automationChanges returns the mirrors and webhooks of a user that can run only after a move, and those that can run only before it.

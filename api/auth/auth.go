@@ -71,6 +71,8 @@ type Config struct {
 	Sealer Sealer
 	// RequireTOTP selects the local users who must have a second factor (auth.local.requiretotp). The default is TOTPForNone.
 	RequireTOTP string
+	// AllowEmptyFile accepts an htpasswd file without users, because another login method is configured.
+	AllowEmptyFile bool
 	// LocalDisabled rejects every login of a local user (auth.local.disabled).
 	LocalDisabled bool
 	// Host is the registry's external URL (http.host), used for the token realm. The default is the request's host.

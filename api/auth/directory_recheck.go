@@ -187,7 +187,11 @@ func (a *Authenticator) CurrentUsers(ctx context.Context) *meta.KnownUsers {
 		unavailable = errors.Is(err, ErrUnavailable)
 		return err == nil && strings.EqualFold(p.Name, name)
 	}
-	return &meta.KnownUsers{InFile: inFile, IsCurrent: isCurrent}
+	known := &meta.KnownUsers{InFile: inFile, IsCurrent: isCurrent}
+	if a.users != nil {
+		known.Lines = a.users.snapshot().lines
+	}
+	return known
 }
 
 func reassignedError(names []string) error {

@@ -40,7 +40,7 @@
 //     attempts of that name at that address, and a repeated password counts once.
 //   - AUTH-10: A user name belongs to one source. A local user takes precedence, then the htpasswd file, then the source
 //     of the name's account. The htpasswd lines of a local user stay ignored after the user is deleted.
-//     From version 12 on, a new line is ignored while its name has an account, or the roles of a removed line.
+//     From version 12 on, a new line is ignored while its name has an account, or is reserved for a removed or renamed user.
 //   - AUTH-11: An ID token that matches no trust mapping is a failed login. An ID token can be exchanged only once.
 //   - AUTH-12: The LDAP directory is tried last, and never with an empty password or one that looks like a token. Logins that
 //     wait for it do not block other logins, and a directory failure never revokes a token.

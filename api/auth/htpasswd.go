@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"regexp"
 	"strings"
 	"unicode"
 	"unicode/utf8"
@@ -23,8 +24,11 @@ const (
 	maxReportedLines = 10
 )
 
+// otherHashPattern matches a line with an MD5 or SHA hash.
+var otherHashPattern = regexp.MustCompile(`^[^:]*:(\$(apr1|1|5|6)\$|\{S?SHA\})`)
+
 // parseHtpasswd parses user:hash lines, skipping empty lines and those that start with #. A user's last line wins,
-// because people append to the file. It returns the valid users, all names including those with an invalid hash, and the problems of
+// because people append to the file. It returns the valid users, the names that count as present, and the problems of
 // up to maxProblems lines. The problems never contain hashes.
 func parseHtpasswd(file []byte, maxProblems int) (users map[string][]byte, names map[string]bool, problems []string) {
 	users, names = map[string][]byte{}, map[string]bool{}
@@ -40,7 +44,8 @@ func parseHtpasswd(file []byte, maxProblems int) (users map[string][]byte, names
 			continue
 		}
 		user, hash, err := parseEntry(entry)
-		names[user] = true
+		// Forgetting -B in a password change removes no user. Any other invalid hash, such as one that is locked with "!", does.
+		names[user] = err == nil || otherHashPattern.MatchString(entry)
 		delete(users, user)
 		switch {
 		case err == nil:

@@ -35,6 +35,8 @@ type htpasswdFile struct {
 	throttle *throttle
 	key      [32]byte // keys the hashes in the login cache (AUTH-3)
 	ttl      time.Duration
+	// allowEmpty is Config.AllowEmptyFile.
+	allowEmpty bool
 	// matches compares a password with a hash. Tests wrap it to measure the work of a login.
 	matches func(passwords.Hash, string) bool
 
@@ -67,7 +69,7 @@ func openHtpasswd(c Config) (*htpasswdFile, error) {
 	p := &htpasswdFile{
 		path: c.Path, log: c.Log, queue: newVerifyQueue(runtime.GOMAXPROCS(0), c.Wait), throttle: newThrottle(),
 		ttl: c.Remember, start: time.Now(), changed: make(chan struct{}, 1), matches: passwords.Hash.Matches,
-		quick: newQuickQueue(runtime.GOMAXPROCS(0), c.Wait),
+		quick: newQuickQueue(runtime.GOMAXPROCS(0), c.Wait), allowEmpty: c.AllowEmptyFile,
 	}
 	_, _ = rand.Read(p.key[:]) // crypto/rand never fails
 	if c.Path == "" {
@@ -138,6 +140,8 @@ func (p *htpasswdFile) read() (map[string][]byte, fileState, error) {
 		return users, s, nil
 	case len(problems) > 0:
 		return nil, s, errors.New(strings.Join(problems, "; "))
+	case p.allowEmpty && (s.settled || p.current.Load() == nil): // tools truncate a file before they write it
+		return users, s, nil
 	}
 	return nil, s, errors.New("no user in the file, so nobody could log in: make one with `htpasswd -B FILE USER`")
 }
@@ -168,7 +172,7 @@ func (p *htpasswdFile) reloadIfChanged() {
 		p.seen = seen
 		return
 	}
-	if bytes.Equal(seen.sum[:], p.seen.sum[:]) {
+	if p.seen.problem == "" && bytes.Equal(seen.sum[:], p.seen.sum[:]) {
 		p.seen = seen
 		return
 	}

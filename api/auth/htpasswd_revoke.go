@@ -108,6 +108,9 @@ func recordsLines(v *meta.View) bool { return v.Access().Rules().Policy().GetRev
 func (a *Authenticator) noteLines(ctx context.Context, lines map[string]string, removed bool) error {
 	for subject, line := range lines {
 		health.Progress(ctx)
+		if a.cfg.Path == "" {
+			line += meta.FileUnset
+		}
 		note := &metav1.NotePassword{Subject: subject, Id: line, Removed: proto.Bool(removed)}
 		if err := a.propose(ctx, &metav1.Command{Kind: &metav1.Command_NotePassword{NotePassword: note}}); err != nil {
 			return err
@@ -132,8 +135,7 @@ func (a *Authenticator) recordUsers(ctx context.Context) error {
 		}
 		for name, line := range set.lines {
 			subject := policy.KindUser + name
-			isNew := v.Access().HtpasswdLine(subject, a.cfg.NodeID) != line
-			if isNew && a.tracksUser(v.Access(), subject) && !v.Access().RejectsLine(subject, a.cfg.NodeID, line) {
+			if a.tracksUser(v.Access(), subject) && v.Access().NeedsLineRecord(subject, a.cfg.NodeID, line) {
 				changed[subject] = line
 			}
 		}
@@ -192,7 +194,10 @@ func (a *Authenticator) revokeLines(ctx context.Context) error {
 		})
 		users = a.removedUsers(v.Access(), set, removed)
 		if v.Access().Identities() != nil {
-			markers, users = v.Access().MissingMarkers(a.cfg.NodeID, set.hasSubject, users), nil
+			if a.cfg.Path != "" { // an import could not end the suspension before finalization
+				markers = v.Access().MissingMarkers(a.cfg.NodeID, set.hasSubject, users)
+			}
+			users = nil
 		}
 		return v.Err()
 	})

@@ -68,13 +68,17 @@ func (a *Authenticator) HtpasswdUsers() []string {
 	return a.withoutIgnored(slices.Sorted(maps.Keys(a.users.snapshot().hashes)))
 }
 
-// HtpasswdEntries returns the loaded lines of HtpasswdUsers. They contain password hashes.
+// HtpasswdEntries returns the loaded lines, except those of present or former local users. They contain password hashes.
 func (a *Authenticator) HtpasswdEntries() (lines []string) {
 	if a.users == nil {
 		return nil
 	}
 	hashes := a.users.snapshot().hashes
-	for _, name := range a.withoutIgnored(slices.Sorted(maps.Keys(hashes))) {
+	names := slices.Sorted(maps.Keys(hashes))
+	a.readLocal(func(access meta.Access) {
+		names = slices.DeleteFunc(names, func(name string) bool { return access.IgnoresHtpasswd(policy.KindUser + name) })
+	})
+	for _, name := range names {
 		lines = append(lines, name+":"+string(hashes[name]))
 	}
 	return lines

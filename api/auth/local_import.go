@@ -8,6 +8,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/pontoon-registry/pontoon/meta"
 	"github.com/pontoon-registry/pontoon/meta/policy"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
@@ -43,7 +44,8 @@ func (a *Authenticator) ReadHtpasswd(ctx context.Context, file []byte) (users []
 	}
 	for _, name := range slices.Sorted(maps.Keys(hashes)) {
 		user := &metav1.ImportedUser{Subject: policy.KindUser + name}
-		if err := errors.Join(policy.CheckSubject(user.GetSubject()), CheckHash(string(hashes[name]))); err != nil {
+		err := errors.Join(policy.CheckSubject(user.GetSubject()), CheckHash(string(hashes[name])), a.checkUnsetLine(name, hashes[name]))
+		if err != nil {
 			problems = append(problems, fmt.Sprintf("user %q: %v", name, err))
 			continue
 		}
@@ -53,6 +55,16 @@ func (a *Authenticator) ReadHtpasswd(ctx context.Context, file []byte) (users []
 		users = append(users, user)
 	}
 	return users, problems, nil
+}
+
+// checkUnsetLine rejects a new hash for a user of a file that is no longer configured, because an import keeps the roles and tokens.
+func (a *Authenticator) checkUnsetLine(name string, hash []byte) error {
+	return a.viewLocal(func(v *meta.View) error {
+		if line := v.Access().UnsetLine(policy.KindUser + name); line != "" && line != fingerprint(name, hash) {
+			return errors.New("the former htpasswd file had another hash for the name: first confirm or delete that user")
+		}
+		return v.Err()
+	})
 }
 
 // removeTakenNames removes and describes the lines that would take over a user whom the metadata may not know (AUTH-10).

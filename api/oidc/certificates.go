@@ -22,6 +22,9 @@ import (
 // maxChain limits the certificates that a client may send, including its own.
 const maxChain = 8
 
+// maxExpiryWarning is the longest time before the expiry of a CA at which it is reported.
+const maxExpiryWarning = 30 * 24 * time.Hour
+
 var _ auth.Certificates = (*Issuers)(nil)
 
 // loadClientCA reads the file ClientCA, if the entry has one.
@@ -61,6 +64,27 @@ func (s *Issuers) ClientCAs() *x509.CertPool {
 		all = append(all, e.clientCAs.Value()...)
 	}
 	return poolOf(all)
+}
+
+// Expiring reports the entries whose last CA certificate has expired, or is in the last sixth of its lifetime and expires within
+// 30 days. The CAs of a trust domain rotate automatically, and are reported only after their expiry.
+func (s *Issuers) Expiring() (err error) {
+	for _, e := range s.entries {
+		all := e.clientCAs.Value()
+		if len(all) == 0 {
+			continue
+		}
+		last := slices.MaxFunc(all, func(a, b *x509.Certificate) int { return a.NotAfter.Compare(b.NotAfter) })
+		var notice time.Duration
+		if e.TrustDomain == "" {
+			notice = min(maxExpiryWarning, last.NotAfter.Sub(last.NotBefore)/6)
+		}
+		if time.Until(last.NotAfter) < notice {
+			err = errors.Join(err, fmt.Errorf("auth.oidc.%s: certificate logins fail from %s, the expiry of the last CA in %s: "+
+				"add a new CA to the file", e.Name, last.NotAfter.UTC().Format(time.RFC3339), e.ClientCA))
+		}
+	}
+	return err
 }
 
 // VerifyCertificate implements auth.Certificates.

@@ -201,3 +201,16 @@ func TestInvalidCertificateEntriesAreExplained(t *testing.T) {
 		wantError(t, err, parts)
 	}
 }
+
+func TestExpiryOfTheLastClientCAIsReported(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		path := writeTemp(t, certificate{}.subCA("old", time.Hour).pem()+newRoot("new").pem())
+		hosts := loadIssuers(Entry{Name: "hosts", ClientCA: path})
+		domain := loadIssuers(Entry{Name: "spire", TrustDomain: "example.org", ClientCA: path})
+		for _, want := range [][2]string{{"", ""}, {"auth.oidc.hosts", ""}, {"auth.oidc.hosts", "auth.oidc.spire"}} {
+			time.Sleep(11 * time.Hour)
+			wantError(t, hosts.Expiring(), want[0])
+			wantError(t, domain.Expiring(), want[1])
+		}
+	})
+}

@@ -106,7 +106,7 @@ var table = map[string]kind{
 	"certificates":   {"Loads and checks certificates", "renew or replace the certificate", 0, runs, runs},
 	"credential-use": {"Records when credentials were last used", readLog, warns, runs, runs},
 	"signatures":     {"Verifies signatures", checkStore + "; failed images are retried within 5 minutes", warns, runs, runs},
-	"issuers":        {"Fetches the keys of token issuers", "check that the node can reach the issuer", 0, runs, runs},
+	"issuers":        {"Fetches the keys of token issuers", "correct the named file, or check the connection to the issuer", 0, runs, runs},
 	"ldap":           {"Checks the LDAP servers", checkLDAP, warns, runs, runs},
 	"ldap-recheck":   {"Updates the groups of LDAP users", checkLDAP, warns, runs, runs},
 	"sso-logins":     {"Warns before the replication rules and webhooks of inactive SSO users stop", readLog, warns, runs, runs},

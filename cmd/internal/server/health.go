@@ -62,13 +62,14 @@ func (r *registry) memberChecks() []api.Check {
 	return checks
 }
 
-// checkCertificates reports certificates that have expired or will soon: the registry's certificate, and the node's
+// checkCertificates reports certificates that have expired or will soon: the registry's certificate, the CAs for logins, and the node's
 // certificate for other nodes if the operator issues it.
 func (r *registry) checkCertificates(ctx context.Context) error {
+	err := errors.Join(r.listener.server.Expiring(), r.providers.issuers.Expiring())
 	if !r.isMember() {
-		return r.listener.server.Expiring()
+		return err
 	}
-	err := errors.Join(r.listener.server.Expiring(), r.acme.Check(ctx))
+	err = errors.Join(err, r.acme.Check(ctx))
 	if t := r.node.Trust(); t != nil {
 		err = errors.Join(err, t.Expiring())
 	}

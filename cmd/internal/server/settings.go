@@ -140,11 +140,19 @@ func (r *registry) differencesFrom(v *meta.View) map[string]string {
 	for _, own := range r.comparedSettings() {
 		name := own.GetName()
 		if value, known := primary[name]; known && value != own.GetValue() {
-			found[name] = fmt.Sprintf("%s is %q on this standby node, and %q at the primary site: make it the same at both sites",
-				name, own.GetValue(), value)
+			found[name] = fmt.Sprintf("%s is %q on this standby node, and %q at the primary site: %s",
+				name, own.GetValue(), value, differenceAdvice(name))
 		}
 	}
 	return found
+}
+
+func differenceAdvice(setting string) string {
+	if strings.HasPrefix(setting, meta.IssuerSetting) {
+		return "its workloads cannot log in here, even after a failover, because trust mappings apply to one URL: " +
+			"give each site's issuer its own entry in auth.oidc at both sites, and give the robots a mapping for each entry"
+	}
+	return "make it the same at both sites"
 }
 
 // comparedSettings returns the security settings and the digest of the htpasswd entries. The digest's name identifies its key, so that

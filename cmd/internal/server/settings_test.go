@@ -12,6 +12,7 @@ import (
 
 	"github.com/pontoon-registry/pontoon/api/words"
 	"github.com/pontoon-registry/pontoon/cmd/config"
+	"github.com/pontoon-registry/pontoon/meta"
 )
 
 func TestAChangeThatOutlastsARollingRestartIsAProblem(t *testing.T) {
@@ -113,5 +114,11 @@ func TestADifferenceBetweenMembersIsAProblemInStatus(t *testing.T) {
 			status, err := r.status.Status(t.Context())
 			return err == nil && strings.Contains(fmt.Sprint(words.JobProblems(status.GetJobs())), want)
 		})
+	}
+}
+
+func TestStandbyWithItsOwnIssuerIsAdvisedToAddAnEntry(t *testing.T) {
+	if got := differenceAdvice(meta.IssuerSetting + "kubernetes"); !strings.Contains(got, "its own entry") {
+		t.Errorf("got the advice %q", got)
 	}
 }

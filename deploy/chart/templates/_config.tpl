@@ -61,7 +61,7 @@
 {{- with ($v.credentialProvider).audience }}
   {{- /* Discovery would return the API server's IP address, to which the node does not send its token. */}}
   {{- $account := "/var/run/secrets/kubernetes.io/serviceaccount" }}
-  {{- $issuer := dict "name" "kubernetes" "profile" "kubernetes" "audience" .
+  {{- $issuer := dict "name" ($v.credentialProvider.name | default "kubernetes") "profile" "kubernetes" "audience" .
         "issuer" ($v.credentialProvider.issuer | default (print "https://kubernetes.default.svc." $v.clusterDomain))
         "jwks" "https://kubernetes.default.svc/openid/v1/jwks" "ca" (print $account "/ca.crt") "bearerfile" (print $account "/token") }}
   {{- if not (include "pontoon.login" $) }}

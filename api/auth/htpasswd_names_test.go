@@ -1,0 +1,111 @@
+package auth
+
+import (
+	"os"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+func TestRejectedLineStaysRejectedWhenItIsAddedAgain(t *testing.T) {
+	withProviders(t, func(d *testNode, l *ledger, _ *fakeProviders) {
+		d.cfg.Sealer = sealerOf(oldKey)
+		l.do(roleOfDan)
+		d.run()
+		leaver, namesake := entry(d.t, "dan", "first"), entry(d.t, "dan", "namesake")
+		for _, lines := range []string{leaver, "", namesake, "", namesake} {
+			d.setFile(lines)
+		}
+		d.wantPull(as("dan", "namesake"), "former user")
+		l.do("remove_roles {subject: 'user:dan'}")
+		other := l.restart(d.t, "other", leaver)
+		other.cfg.Sealer = d.cfg.Sealer
+		other.wantPull(as("dan", "first"), "former user")
+		other.expect(other.HtpasswdEntries(), "dan:")
+	})
+}
+
+func TestLockedLineIsARemoval(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l, ann := newLedger(t), entry(t, "ann", "ann")
+		token := as("ann", l.issue("user:ann", ""))
+		l.restart(t, "n1", ann)
+		l.restart(t, "n1", strings.Replace(ann, ":", ":!", 1))
+		l.restart(t, "n1", entry(t, "ann", "namesake")).wantPull(token, "suspended")
+		l.restart(t, "n1", ann).wantPull(token, "yes")
+	})
+}
+
+func TestLineDoesNotTakeTheFormerNameOfARenamedUser(t *testing.T) {
+	withProviders(t, func(d *testNode, l *ledger, _ *fakeProviders) {
+		l.do(roleOfDan)
+		l.do("move_users {moves {subject: 'user:dan' new_subject: 'user:danny'}}")
+		d = l.restart(d.t, "n1", entry(d.t, "dan", "namesake"))
+		d.wantPull(as("dan", "namesake"), "former user")
+		l.do("remove_roles {subject: 'user:dan'}")
+		d.wantPull(as("dan", "namesake"), "yes")
+	})
+}
+
+func TestRemovalEndsWithTheOnlyNodeThatRecordedIt(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l, ann := newLedger(t), entry(t, "ann", "ann")
+		token := as("ann", l.issue("user:ann", ""))
+		for _, node := range []string{"n1", "n2", "n3"} {
+			l.do("put_node {node {id: '" + node + "'}}")
+			l.restart(t, node, ann)
+		}
+		l.restart(t, "n2", "")
+		l.restart(t, "n3", "")
+		for _, step := range [][2]string{{"n3", "former user"}, {"n2", "yes"}} {
+			l.do("remove_node {id: '" + step[0] + "'}")
+			l.restart(t, "n1", ann)
+			l.restart(t, "new", ann).wantPull(token, step[1])
+		}
+		l.restart(t, "n1", entry(t, "ann", "changed")).wantPull(token, "yes")
+	})
+}
+
+func TestImportAfterTheFileWasUnsetKeepsTokens(t *testing.T) {
+	withLocalUsers(t, func(c localCluster, one, _ *testNode) {
+		ann, token := entry(one.t, "ann", "ann"), as("ann", c.issue("user:ann", ""))
+		c.restart(one.t, "n1", ann)
+		one.cfg.Path = ""
+		var err error
+		one.users, err = openHtpasswd(one.cfg)
+		c.must(err)
+		c.must(one.revokeLines(one.t.Context()))
+		c.importFile([]byte(ann + entry(one.t, "ben", "namesake")))
+		one.wantPull(token, "yes")
+		one.wantPull(as("ben", "namesake"), "is wrong")
+	})
+}
+
+func TestFinalizationKeepsOrReportsALineWithTheNameOfAnAccount(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := newLedgerAtVersion11(t)
+		l.do("note_account {subject: 'user:ann' account {source: 'ldap' id: 'a'}}")
+		l.do("note_account {subject: 'user:ben' account {source: 'ldap' id: 'b'}}")
+		d, token := l.newNode(t, "n1").run(), as("ann", l.issue("user:ann", ""))
+		d.wantUpgradeFinding(l, "LDAP or OIDC users: user:ben")
+		l.do("raise_version {version: 12}")
+		time.Sleep(time.Minute)
+		d.wantPull(token, "yes")
+	})
+}
+
+func TestLastUserCanBeRemovedBesideAnotherLoginMethod(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := newLedger(t).newNode(t, "n1")
+		d.users.allowEmpty, d.cfg.AllowEmptyFile = true, true
+		d.expect(os.Truncate(d.cfg.Path, 0), "nil")
+		d.expect(os.Chtimes(d.cfg.Path, time.Now(), time.Now()), "nil")
+		time.Sleep(reloadInterval)
+		d.wantPull(as("ann", "ann"), "yes")
+		time.Sleep(mtimeGranularity)
+		d.wantPull(as("ann", "ann"), "is wrong")
+		_, err := openHtpasswd(d.cfg)
+		d.expect(err, "nil")
+	})
+}
