@@ -38,7 +38,7 @@ type Standing struct {
 // Recovery is the opened data directory of a stopped node. The caller must call Close.
 type Recovery struct {
 	Standing
-	// KeepVersion makes Recover leave an upgrade unfinalized, if the cluster's command version can record a recovery.
+	// KeepVersion is implied: Recover finalizes an upgrade only if the cluster's command version cannot record a recovery.
 	KeepVersion bool
 	// TakeOwnership lets the cluster take over the stores of its earlier incarnations, and start without a pause.
 	TakeOwnership bool
@@ -145,12 +145,14 @@ func (r *Recovery) Recover(wall time.Time) error {
 	if err != nil {
 		return err
 	}
-	findings, err := checkUpgrade(r.state, wall, nil)
-	if err != nil {
-		return err
+	version := system.GetVersion()
+	if version == 0 {
+		if version, err = r.initialVersion(); err != nil {
+			return err
+		}
 	}
-	keep := (r.KeepVersion || len(findings) > 0) && system.GetVersion() >= versionOfLife
-	r.Finalized = system.GetVersion() < CommandVersion && !keep
+	// Later versions are finalized by the leader, because the upgrade check needs the applied log and the node's users.
+	r.Finalized = version < versionOfLife
 	entry, err := ledger.EncodeEntry(clock, wall.UnixNano(), r.commands(system, log.configuration, ident.Incarnation, wall)...)
 	if err != nil {
 		return fmt.Errorf("encode commands: %w", err)
@@ -163,6 +165,22 @@ func (r *Recovery) Recover(wall time.Time) error {
 		return err
 	}
 	return r.loadStanding()
+}
+
+// initialVersion returns the command version with which the unapplied log creates the cluster, or 0.
+func (r *Recovery) initialVersion() (uint32, error) {
+	for index := r.Applied + 1; index <= r.LastIndex; index++ {
+		_, entry, err := r.readEntry(index)
+		if err != nil {
+			return 0, err
+		}
+		for _, c := range entry.GetCommands() {
+			if version := c.GetInitCluster().GetVersion(); version != 0 {
+				return version, nil
+			}
+		}
+	}
+	return 0, nil
 }
 
 // commands returns the commands that remove the other nodes and start the new incarnation. They may raise the command

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-func TestARecoveryLeavesAManualUpgradeUnfinalized(t *testing.T) {
+func TestARecoveryLeavesAnUpgradeUnfinalized(t *testing.T) {
 	t.Parallel()
 	simulated(t, func(t testing.TB) {
 		nodes, _ := formWith(t, 3, &testMark{}, func(_ int, c *Config) { c.minVersion, c.maxVersion = 1, 10 }, func(*Node) {})
@@ -16,7 +16,6 @@ func TestARecoveryLeavesAManualUpgradeUnfinalized(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		r.KeepVersion = true
 		if err := errors.Join(r.Recover(time.Now()), r.Close()); err != nil || r.Finalized {
 			t.Fatalf("finalized: %v, %v", r.Finalized, err)
 		}

@@ -122,9 +122,13 @@ func (s *Standby) checkLosses(ctx context.Context) (warnings []string, err error
 	defer cancel()
 	warnings, missing, err := s.cfg.Losses(ctx, v)
 	if missing != 0 {
+		when := time.Unix(0, missing).UTC().Format(time.RFC3339)
+		if v.Access().Identities() != nil {
+			when += " (until the upgrade is finalized, any change may be one)"
+		}
 		return warnings, fmt.Errorf("%w at %s, so revoked credentials work again after a failover. "+
 			"Only `pontoon standby failover --keep-secrets` accepts that. Repeat recent revocations afterwards",
-			errLacksRevocation, time.Unix(0, missing).UTC().Format(time.RFC3339))
+			errLacksRevocation, when)
 	}
 	if err != nil {
 		return warnings, fmt.Errorf("cannot check for later revocations: %w", err)

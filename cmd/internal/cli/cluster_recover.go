@@ -34,7 +34,7 @@ func newClusterRecover(a *app) *cobra.Command {
 			"   pulls and pushes, but deletes and sends nothing, except for ACME orders and audit records.\n" +
 			"   --take-ownership in step 4 replaces this step.\n\n" +
 			"Recovery increases the cluster's incarnation number, so an old member that returns is rejected.\n" +
-			"It also finalizes a pending upgrade, unless cluster.upgrade is manual or the upgrade check has a finding.",
+			"Until an upgrade is finalized, any lost change may be a revocation, and requires --keep-secrets.",
 		Example: "  pontoon cluster recover            # show the log position\n  pontoon cluster recover --yes      # on the chosen node",
 		Args:    exactArgs(0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -70,11 +70,15 @@ func (a *app) checkLosses(r *cluster.Recovery, heads outdated.Progress, keepSecr
 		_, _ = fmt.Fprintf(a.err, "warning: %s\n", problem)
 	}
 	missing := heads.MissingRevocation(system, clock.GetRevokedWallTime())
+	problem := fmt.Sprintf("this node lacks a change of access at %s, so revoked credentials work again after a recovery",
+		formatWallTime(missing))
+	if missing == 0 {
+		missing = heads.PossibleRevocation(system, end)
+		problem = "this node lacks changes that may include revocations, so revoked credentials may work again after a recovery"
+	}
 	if missing == 0 {
 		return nil
 	}
-	problem := fmt.Sprintf("this node lacks a change of access at %s, so revoked credentials work again after a recovery",
-		formatWallTime(missing))
 	if !keepSecrets {
 		err := fmt.Errorf("the cluster was not recovered: %s. Add --keep-secrets, and repeat recent revocations. To revoke all "+
 			"secrets instead, move the data directory aside and run `pontoon backup restore latest --revoke-secrets`", problem)
@@ -94,7 +98,6 @@ func (a *app) recoverCluster(ctx context.Context, c *config.Config, yes, takeOwn
 	}
 	defer func() { err = errors.Join(err, r.Close()) }()
 	before, replayed := r.Standing, r.Standing
-	r.KeepVersion = c.Cluster.Upgrade == "manual"
 	r.TakeOwnership = takeOwnership
 	if yes {
 		heads := a.readHeads(ctx, c, r.ClusterID)

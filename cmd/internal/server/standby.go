@@ -128,7 +128,7 @@ func (r *registry) failoverLosses(ctx context.Context, v *meta.View) (warnings [
 	if lost := heads.DescribeLaterChanges("the replica's log", end); lost != "" {
 		warnings = append(warnings, lost)
 	}
-	return warnings, heads.MissingRevocation(system, clock.GetRevokedWallTime()), err
+	return warnings, max(heads.MissingRevocation(system, clock.GetRevokedWallTime()), heads.PossibleRevocation(system, end)), err
 }
 
 // standbyConfig returns the configuration of package standby, without the archive.

@@ -124,12 +124,16 @@ func ReadProgress(ctx context.Context, clusterID string, locations ...blobs.Arch
 
 // DescribeLaterChanges describes the changes that the heads show after the end of a state. It returns "" if there are none.
 func (p Progress) DescribeLaterChanges(state string, end backup.Position) string {
-	changed := backup.Position{Incarnation: p.Incarnation, Index: p.Changed.Index}
-	if p.Changed.Time <= end.WallTime || changed.Compare(end) <= 0 {
+	if !p.hasChangesAfter(end) {
 		return ""
 	}
 	return fmt.Sprintf("%s ends at %s, but the cluster accepted changes until %s. Look for intact data directories, "+
 		"or for another backup location", state, succession.Moment{Index: end.Index, Time: end.WallTime}, p.Changed)
+}
+
+func (p Progress) hasChangesAfter(end backup.Position) bool {
+	changed := backup.Position{Incarnation: p.Incarnation, Index: p.Changed.Index}
+	return p.Changed.Time > end.WallTime && changed.Compare(end) > 0
 }
 
 // LastWrite returns the location to which the newest head was written, and the head's index.

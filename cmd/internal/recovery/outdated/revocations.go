@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/pontoon-registry/pontoon/blobs"
+	"github.com/pontoon-registry/pontoon/cluster/backup"
 	"github.com/pontoon-registry/pontoon/meta"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
@@ -72,6 +73,17 @@ func (o ownHistory) awaitedRevocation(heads map[string]head) (last int64) {
 // MissingRevocation returns the wall time of the last revocation that a state lacks, or 0. revoked is that of the state's last one.
 func (p Progress) MissingRevocation(system *metav1.System, revoked int64) int64 {
 	return ownHistory{system: system, revoked: revoked}.missingRevocation(p.heads)
+}
+
+// PossibleRevocation returns the wall time of the last change after the end of a state, if the cluster did not yet record which
+// changes are revocations. Otherwise it returns 0.
+func (p Progress) PossibleRevocation(system *metav1.System, end backup.Position) int64 {
+	// The unapplied log of a stopped node may have finalized the upgrade.
+	isRecorded := system.GetVersion() >= versionOfTimelines || (len(p.Timelines) > 0 && p.Timelines[0].Index <= end.Index)
+	if isRecorded || !p.hasChangesAfter(end) {
+		return 0
+	}
+	return p.Changed.Time
 }
 
 // IsRevocation reports whether a head shows a revocation with exactly this wall time.

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/pontoon-registry/pontoon/cluster/backup"
 	"github.com/pontoon-registry/pontoon/cluster/owner"
 	"github.com/pontoon-registry/pontoon/cluster/signtest"
 	"github.com/pontoon-registry/pontoon/cmd/internal/recovery/succession"
@@ -89,6 +90,27 @@ func TestALaterRevocationDoesNotHideOneFromBeforeTheClone(t *testing.T) {
 		f := evaluate(Location{}, records{marker: owner.OwnershipOf(system), heads: map[string]head{"h": other}}, own, finding{}, false)
 		if pause := newFindings(succession.Cluster{}, []finding{f}).Pause; (pause != "") != pauses {
 			t.Errorf("%s: got the pause %q", first, pause)
+		}
+	}
+}
+
+func TestAnyChangeBeforeFinalizationMayBeARevocation(t *testing.T) {
+	finalizedAt5 := forkedHistory(600).Timelines[1:]
+	for name, c := range map[string]struct {
+		version   uint32
+		end       uint64
+		timelines []succession.Timeline
+		want      int64
+	}{
+		"not finalized":        {11, 4, nil, 900},
+		"nothing is missing":   {11, 9, nil, 0},
+		"finalized later":      {11, 4, finalizedAt5, 900},
+		"finalized in the log": {11, 6, finalizedAt5, 0},
+		"finalized":            {12, 4, finalizedAt5, 0},
+	} {
+		p := Progress{History: succession.History{Changed: succession.Moment{Index: 9, Time: 900}, Timelines: c.timelines}}
+		if got := p.PossibleRevocation(&metav1.System{Version: c.version}, backup.Position{Index: c.end}); got != c.want {
+			t.Errorf("%s: got %d, expected %d", name, got, c.want)
 		}
 	}
 }
