@@ -111,7 +111,7 @@ func checkVersion(cluster, oldest, newest uint32) error {
 }
 
 // run is the leader job that raises the cluster's version once all members have supported a newer one for upgradeAfter.
-// It waits while checkUpgrade has a finding.
+// It waits while check has a finding.
 func (u *upgrade) run(ctx context.Context, _ Leadership) error {
 	if u.cfg.ManualUpgrade {
 		return nil

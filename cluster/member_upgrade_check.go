@@ -13,22 +13,18 @@ import (
 // upgradeCheckPause is the minimum pause after an upgrade check, as a multiple of its duration.
 const upgradeCheckPause = 100
 
-// checkUpgrade returns what finalizing would revoke, deny or reassign. Only an operator finalizes in spite of a finding.
-func checkUpgrade(state *meta.State, now time.Time, known *meta.KnownUsers) ([]meta.UpgradeFinding, error) {
-	v := state.View()
+// check returns what finalizing would revoke, deny or reassign. Only an operator finalizes in spite of a finding.
+func (u *upgrade) check(ctx context.Context) ([]meta.UpgradeFinding, error) {
+	v := u.state.View()
 	defer v.Close()
-	findings, err := v.CheckUpgradeWith(now.UnixNano(), known)
+	findings, err := v.CheckUpgradeWith(u.cfg.Now().UnixNano(), u.cfg.CurrentUsers.For(ctx))
 	if err != nil {
 		return nil, fmt.Errorf("check the effects of finalizing the upgrade: %w", err)
 	}
 	return findings, nil
 }
 
-func (u *upgrade) check(ctx context.Context) ([]meta.UpgradeFinding, error) {
-	return checkUpgrade(u.state, u.cfg.Now(), u.cfg.CurrentUsers.For(ctx))
-}
-
-// reportFindings is the leader job that reports the findings of checkUpgrade as its problems, until the upgrade is finalized.
+// reportFindings is the leader job that reports the findings of check as its problems, until the upgrade is finalized.
 func (u *upgrade) reportFindings(ctx context.Context, _ Leadership) error {
 	for u.isPending() {
 		began := time.Now()
@@ -53,7 +49,7 @@ func (u *upgrade) problems(findings []meta.UpgradeFinding) error {
 	}
 	var all []error
 	for _, f := range findings {
-		all = append(all, health.Advise(errors.New(f.Message), f.Advice))
+		all = append(all, health.Advise(errors.New(f.Summary), f.Advice))
 	}
 	return errors.Join(all...)
 }

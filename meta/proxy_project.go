@@ -99,7 +99,8 @@ func (r *rows) registryPolicyOf(p *metav1.VerdictPolicy, system *metav1.System, 
 }
 
 // earlierProjectProxies returns the proxies from before version 12 that use a project's remote, or that a project admin saved last.
-// An account that is no admin any more may have been one. The actor of the admin socket has no kind.
+// An account that is no admin any more may have been one, unless the proxy has a registry-wide source or a reserved remote.
+// The actor of the admin socket has no kind.
 func earlierProjectProxies(a Access) []*metav1.Proxy {
 	return slices.DeleteFunc(a.r.proxiesUnder(""), func(p *metav1.Proxy) bool {
 		subject := p.GetSet().GetActor()
@@ -109,7 +110,9 @@ func earlierProjectProxies(a Access) []*metav1.Proxy {
 		account := a.Account(subject)
 		rights := a.rules.For(policy.Identity{Subject: subject, Source: account.GetSource(), Groups: account.GetGroups()}, nil)
 		isAccount := strings.HasPrefix(p.GetSet().GetActor(), policy.KindUser) || strings.HasPrefix(subject, policy.KindRobot)
-		mayHaveLeft := isAccount && haveProjectAdmins(a.rules, []string{p.GetRepositories()})
+		source := a.r.objectSource(metav1.ObjectKind_OBJECT_KIND_CACHE, p.GetRepositories())
+		ofRegistry := (source != "" && !strings.Contains(source, "/")) || a.r.isReservedRemote(p.GetRemote(), true)
+		mayHaveLeft := isAccount && !ofRegistry && haveProjectAdmins(a.rules, []string{p.GetRepositories()})
 		wasAdmin := mayHaveLeft || rights.Allows(policy.Administer, p.GetRepositories())
 		byProject := wasAdmin && !rights.Allows(policy.Administer, policy.Everything)
 		return !byProject && !usesProjectRemote(p)

@@ -60,9 +60,9 @@ var upgradeChecks = []upgradeCheck{
 	{version12, (*View).imagesDeniedToReaders, "denies pulls and promotions of these images to read-only clients, and in caches to all",
 		"sign, rebuild or exempt them there, or, except in a cache, give push permission to the clients that promote them"},
 	{version12, (*View).cachesToEnforce, "makes registry-wide policies deny pulls in these caches, whose source a project controls",
-		"exclude them from the policies, or let a registry-wide admin configure them with a registry-wide remote"},
-	{version12, (*View).repositoriesWithSelfTags, "lets retention delete images despite their own tag sha256-DIGEST in these repositories",
-		"pin the images that are in use, or protect those tags from deletion"},
+		"exclude them from the policies, or let a registry-wide admin set a registry-wide remote with `pontoon cache update`"},
+	{version12, (*View).repositoriesWithSelfTags, "lets retention and `pontoon tag delete` delete images despite their own tag " +
+		"sha256-DIGEST in these repositories", "pin the images that are in use, or protect those tags from deletion"},
 	{version12, (*View).repositoriesKeepingFormerTags, "makes retention keep the former images of protected tags in these repositories",
 		"allow the deletion of tags that move with each build"},
 	{version12, (*View).ExpiringAutomations, "stops these objects, whose creators no longer log in by single sign-on", SignOnAdvice},
@@ -71,11 +71,39 @@ var upgradeChecks = []upgradeCheck{
 		"save the objects again without them"},
 }
 
-// maxUpgradeObjects limits the objects that one finding names.
-const maxUpgradeObjects = 10
+// The limits of the objects that the Message and the Summary of a finding name.
+const (
+	maxUpgradeObjects = 1000
+	maxSummaryObjects = 10
+)
 
-// UpgradeFinding describes one effect of finalizing an upgrade, and what an operator can do about it.
-type UpgradeFinding struct{ Message, Advice string }
+// UpgradeFinding describes one effect of finalizing an upgrade, and what an operator can do about it. Summary is Message with
+// fewer objects.
+type UpgradeFinding struct{ Message, Summary, Advice string }
+
+// findings returns a finding for the affected objects, and another if the check has reached its limit.
+func (c upgradeCheck) findings(names []string) (findings []UpgradeFinding) {
+	if i := slices.Index(names, uncheckedImages); i >= 0 {
+		names = slices.Delete(names, i, i+1)
+		message := fmt.Sprintf("the upgrade check has evaluated the policies of only the first %d images", maxUpgradeTags)
+		const advice = "review the others with `pontoon policy status --failing`, and then run `pontoon cluster finalize`"
+		findings = append(findings, UpgradeFinding{Message: message, Summary: message, Advice: advice})
+	}
+	if len(names) == 0 {
+		return findings
+	}
+	describe := func(limit int) string {
+		text := "finalizing the upgrade " + c.effect + ": " + strings.Join(names[:min(len(names), limit)], ", ")
+		if len(names) > limit {
+			text += fmt.Sprintf(", and %d more", len(names)-limit)
+		}
+		return text
+	}
+	return append(findings, UpgradeFinding{
+		Message: describe(maxUpgradeObjects), Summary: describe(maxSummaryObjects),
+		Advice: c.advice + ", or accept this with `pontoon cluster finalize`",
+	})
+}
 
 func (f UpgradeFinding) String() string { return f.Message + ": " + f.Advice }
 
@@ -89,7 +117,7 @@ type KnownUsers struct {
 	InFile func(subject string) bool
 	// Lines has the fingerprints of that file by user name.
 	Lines map[string]string
-	// IsCurrent reports whether no new LDAP entry can take a name.
+	// IsCurrent reports whether no new LDAP entry or htpasswd line can take a name.
 	IsCurrent func(subject string) bool
 }
 
@@ -109,8 +137,8 @@ func (v *View) CheckUpgradeWith(now int64, known *KnownUsers) (findings []Upgrad
 	vacated := upgradeCheck{
 		version: version12,
 		find:    func(v *View, _ int64) []string { return v.namesWithoutUsers(known) },
-		effect:  "cannot reserve these names, which have roles that a new LDAP entry would inherit",
-		advice:  "remove the roles of users who have left or were renamed, and check that the directory responds",
+		effect:  "cannot reserve these names, which have roles that a new LDAP entry or htpasswd line would inherit",
+		advice:  "remove the roles of users who have left or were renamed, and check that any LDAP directory responds",
 	}
 	suspended := upgradeCheck{
 		version: version12,
@@ -128,17 +156,11 @@ func (v *View) CheckUpgradeWith(now int64, known *KnownUsers) (findings []Upgrad
 		if v.system.GetVersion() >= check.version {
 			continue
 		}
-		names := check.find(v, now)
-		if len(names) == 0 {
-			continue
+		for _, f := range check.findings(check.find(v, now)) {
+			if !slices.Contains(findings, f) { // several checks can reach the limit
+				findings = append(findings, f)
+			}
 		}
-		if more := len(names) - maxUpgradeObjects; more > 0 {
-			names = append(names[:maxUpgradeObjects], fmt.Sprintf("and %d more", more))
-		}
-		findings = append(findings, UpgradeFinding{
-			Message: "finalizing the upgrade " + check.effect + ": " + strings.Join(names, ", "),
-			Advice:  check.advice + ", or accept this with `pontoon cluster finalize`",
-		})
 	}
 	return findings, v.err
 }
@@ -229,12 +251,12 @@ func (v *View) rulesDeletingSomeTags(int64) (names []string) {
 	return names
 }
 
-// namesWithoutUsers returns the names that have a role but no user, if LDAP is in use. Versions below 12 deleted the account
-// of a user who left or was renamed.
+// namesWithoutUsers returns the names that have a role but no user. Versions below 12 kept no record of a user who left or was
+// renamed. If known is nil, it returns names only if LDAP is in use.
 func (v *View) namesWithoutUsers(known *KnownUsers) []string {
 	access := v.Access()
 	isLDAP := func(subject string) bool { return access.Account(subject).GetSource() == policy.SourceLDAP }
-	if !slices.ContainsFunc(access.Accounts(), isLDAP) {
+	if known == nil && !slices.ContainsFunc(access.Accounts(), isLDAP) {
 		return nil
 	}
 	return slices.DeleteFunc(v.rules.NamedUsers(), func(subject string) bool {

@@ -1,7 +1,6 @@
 package meta
 
 import (
-	"fmt"
 	"math"
 	"slices"
 
@@ -13,6 +12,9 @@ import (
 
 // maxUpgradeTags limits the tags and untagged images whose policies CheckUpgrade evaluates.
 const maxUpgradeTags = 20_000
+
+// uncheckedImages is in the result of findImages if it has reached maxUpgradeTags.
+const uncheckedImages = "unchecked images"
 
 // imagesFailingStricterPolicies returns the images that meet a policy of their repository, but may not from version 10 on.
 func (v *View) imagesFailingStricterPolicies(now int64) []string {
@@ -135,18 +137,16 @@ func (v *View) repositoriesKeepingFormerTags(int64) (names []string) {
 	return names
 }
 
-// repositoriesWithSelfTags returns the repositories with retention rules in which a self tag will no longer keep its image.
+// repositoriesWithSelfTags returns the repositories in which a self tag will no longer keep an unpinned image. A deletion by
+// pattern needs no stored retention rule.
 func (v *View) repositoriesWithSelfTags(int64) (names []string) {
-	r, _ := v.Retention() // the error is kept in rows.err
 	v.repositoriesUnder("", func(name string, _ *metav1.Repository) bool {
-		if rules, _ := r.rulesFor(name); len(rules) == 0 {
-			return true
-		}
+		pinned := pins{rows: &v.rows, repository: name, now: v.now()}
 		prefix := nameKey(nil, rangeTagged, name)
 		v.scan(prefix, nil, func(k, _ []byte) bool {
 			d, rest := cutDigest(k[len(prefix):])
 			tag, _ := cutName(rest)
-			found := isSelfTag(tag, d) && deletionProtection(v.rules, name, tag) == ""
+			found := isSelfTag(tag, d) && deletionProtection(v.rules, name, tag) == "" && pinned.checkImage(true, d) == nil
 			if found {
 				names = append(names, name)
 			}
@@ -205,7 +205,7 @@ func (v *View) findImages(
 		return checked <= maxUpgradeTags
 	})
 	if checked > maxUpgradeTags {
-		images = slices.Insert(images, 0, fmt.Sprintf("possibly the unchecked tags after the first %d", maxUpgradeTags))
+		images = append(images, uncheckedImages)
 	}
 	return images
 }

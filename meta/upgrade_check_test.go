@@ -161,3 +161,25 @@ func TestTheUpgradeCheckNamesPossiblePlatformsOfAPurgedIndex(t *testing.T) {
 		t.Errorf("got %v, %v", findings, err)
 	}
 }
+
+func TestTheUpgradeCheckNamesSelfTagsUntilTheyArePinned(t *testing.T) {
+	c := newAdmissionFixtureOfVersion(t, version11)
+	index, _ := c.cosignCopy()
+	if findings, err := c.view().CheckUpgrade(c.wall); !strings.Contains(fmt.Sprint(findings), "sha256-DIGEST") {
+		t.Errorf("without retention rules: got %v, %v", findings, err)
+	}
+	c.must(c.text(`set_pin {repository: %q digest: %s name: "prod" ttl: %d}`, app, quoted(index.Bytes()), hour))
+	if findings, err := c.view().CheckUpgrade(c.wall); len(findings) > 0 || err != nil {
+		t.Errorf("with a pin: got %v, %v", findings, err)
+	}
+}
+
+func TestTheUpgradeCheckListsManyObjectsAndItsLimitSeparately(t *testing.T) {
+	got := upgradeCheck{}.findings(append(strings.Split("abcdefghijkl", ""), uncheckedImages))
+	if len(got) != 2 || !strings.Contains(got[0].Advice, "policy status --failing") {
+		t.Fatalf("got %v", got)
+	}
+	if !strings.HasSuffix(got[1].Message, "j, k, l") || !strings.HasSuffix(got[1].Summary, "j, and 2 more") {
+		t.Errorf("got %#v", got[1])
+	}
+}

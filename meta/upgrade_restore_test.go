@@ -62,3 +62,19 @@ func TestARestoreKeepsARuleStoppedThatWasDeletedBeforeTheUpgrade(t *testing.T) {
 		v.Close()
 	}
 }
+
+func TestTheUpgradeKeepsTheCacheOfAFormerOperator(t *testing.T) {
+	l := newProjectTimeline(t)
+	l.do(raiseTo11, `put_remote {remote {name: "r"}}`, `set_project_member {project: "a" subject: "user:bob" role: "admin"}`)
+	setRole := func(role string) {
+		v := l.View()
+		defer v.Close()
+		l.do(fmt.Sprintf(`apply_policy {revision: %d sections: "rules" policy {rules {name: "r" who: "user:ann" role: %q repositories: "**"}}}`,
+			v.rules.Policy().GetRevision(), role))
+	}
+	setRole("admin")
+	l.do(`envelope {actor {subject: "user:ann" name: "user:ann"}} ` + l.saveCache("lib/**"))
+	setRole("viewer")
+	l.do(raiseTo12)
+	l.expectProjectCache(false)
+}
