@@ -37,6 +37,8 @@ type directory struct {
 	valid      *ttlCache[boundPerson]
 	invalid    *ttlCache[struct{}]
 	recheckErr atomic.Pointer[error]
+	// ungrouped and held are the fields of the last recheckRound, while most accounts are lost. Only Recheck uses them.
+	ungrouped, held map[string]bool
 	// accepted maps credentials that the directory accepted recently to their entry's ID. It never authenticates a login.
 	accepted *ttlCache[string]
 	// unshared counts failed binds while the replicated count cannot be used. absent counts failed logins of names that

@@ -27,6 +27,7 @@ const maxNamesShown = 10
 // runs on the leader and always returns nil.
 func (a *Authenticator) Recheck(ctx context.Context) error {
 	defer a.directory.recheckErr.Store(nil)
+	a.directory.ungrouped, a.directory.held = nil, nil
 	every := cmp.Or(a.cfg.Elsewhere.Recheck, 10*time.Minute)
 	for wait := min(every, 10*time.Second); ; wait = every { // start early, or frequent leader changes would postpone it forever
 		health.Schedule(ctx, time.Time{}, time.Now().Add(wait))
@@ -56,47 +57,84 @@ func (a *Authenticator) Rechecked(context.Context) error {
 type recheckRound struct {
 	// deletions holds the commands that delete the tokens of absent users. updates holds the other changes.
 	updates, deletions []*metav1.Command
-	// present counts the accounts whose tokens were not deleted. lost has those of them that are missing or have just lost all groups.
+	// present counts the accounts whose tokens were not deleted. lost has those of them that are missing or have lost all groups.
 	present int
 	lost    []string
 	// reassigned holds the reserved names that the directory has given to other entries.
 	reassigned []string
+	// ungrouped has the accounts that have lost all groups, which their rows no longer show after one round.
+	ungrouped map[string]bool
+	// held has the lost accounts whose updates were dropped.
+	held map[string]bool
+	// upgrading is true below version 12. unavailable is true if any lookup has failed with ErrUnavailable.
+	upgrading, unavailable bool
 }
 
 // count adds the result of an account's lookup to present and lost.
 func (r *recheckRound) count(subject string, previous, current *metav1.Account, lookupErr error) {
-	if previous.GetExpired() {
+	if previous.GetExpired() || (r.upgrading && previous.GetAbsent()) {
 		return
 	}
 	r.present++
-	lostGroups := len(previous.GetGroups()) > 0 && len(current.GetGroups()) == 0
-	if (current.GetAbsent() || lostGroups) && !errors.Is(lookupErr, ErrLocked) { // no wrong setting explains a lock
+	hadGroups := len(previous.GetGroups()) > 0 || r.ungrouped[subject]
+	r.ungrouped[subject] = hadGroups && len(current.GetGroups()) == 0
+	if (current.GetAbsent() || r.ungrouped[subject]) && !errors.Is(lookupErr, ErrLocked) { // no wrong setting explains a lock
 		r.lost = append(r.lost, subject)
 	}
 }
 
+func isMost(lost, present int) bool { return lost > 1 && 2*lost > present }
+
+// holdBack drops the updates of the lost accounts, because after a rollback the leader would delete the tokens of absent users.
+// If few users have left since the accounts in earlier were lost, their updates still apply.
+func (r *recheckRound) holdBack(earlier map[string]bool) {
+	held := slices.DeleteFunc(slices.Clone(r.lost), func(subject string) bool { return !earlier[subject] })
+	if !isMost(len(r.lost)-len(held), r.present-len(held)) {
+		r.lost = held
+	}
+	for _, subject := range r.lost {
+		r.held[subject] = true
+	}
+	r.updates = slices.DeleteFunc(r.updates, func(c *metav1.Command) bool { return r.held[c.GetNoteAccount().GetSubject()] })
+}
+
 // recheck runs one round.
-func (a *Authenticator) recheck(ctx context.Context) (err error) {
+func (a *Authenticator) recheck(ctx context.Context) error {
 	var subjects []string
-	if err := a.viewLocal(func(v *meta.View) error { subjects = v.Access().Accounts(); return nil }); err != nil {
+	round := recheckRound{ungrouped: map[string]bool{}, held: map[string]bool{}}
+	maps.Copy(round.ungrouped, a.directory.ungrouped)
+	err := a.viewLocal(func(v *meta.View) error {
+		subjects, round.upgrading = v.Access().Accounts(), v.Access().Identities() != nil
+		return nil
+	})
+	if err != nil {
 		return err
 	}
-	var round recheckRound
 	for i := 0; i < len(subjects) && ctx.Err() == nil; i++ {
 		health.Progress(ctx)
-		err = cmp.Or(err, a.recheckAccount(ctx, subjects[i], &round))
+		lookupErr := a.recheckAccount(ctx, subjects[i], &round)
+		round.unavailable = round.unavailable || errors.Is(lookupErr, ErrUnavailable)
+		err = cmp.Or(err, lookupErr)
 	}
 	// A wrong filter or an incomplete replica must have no permanent effect.
-	mostAreLost := len(round.lost) > 1 && 2*len(round.lost) > round.present
-	if mostAreLost || errors.Is(err, ErrUnavailable) {
+	mostAreLost := isMost(len(round.lost), round.present)
+	if mostAreLost || round.unavailable {
 		round.deletions = nil
+	} else {
+		a.directory.ungrouped, a.directory.held = nil, nil
 	}
 	if mostAreLost {
+		effect := "have lost that access until they return"
+		if round.upgrading {
+			effect = "their tokens still work until the upgrade is finalized"
+			round.holdBack(a.directory.held)
+		}
+		a.directory.ungrouped, a.directory.held = round.ungrouped, round.held
 		err = fmt.Errorf("%d of %d accounts are missing from the directory or from all their groups, "+
-			"which suggests a configuration error, and have lost that access until they return (including %s): "+
+			"which suggests a configuration error, and %s (including %s): "+
 			"check auth.ldap, run `pontoon user confirm --all-from ldap` if the directory was rebuilt, "+
 			"or run `pontoon user delete NAME --remove-roles` for users who have left",
-			len(round.lost), round.present, strings.Join(round.lost[:min(len(round.lost), maxNamesShown)], ", "))
+			len(round.lost), round.present, effect, strings.Join(round.lost[:min(len(round.lost), maxNamesShown)], ", "))
 	} else if len(round.reassigned) > 0 {
 		err = errors.Join(reassignedError(round.reassigned), err)
 	}
@@ -176,8 +214,11 @@ func (a *Authenticator) CurrentUsers(ctx context.Context) *meta.KnownUsers {
 	inFile := func(subject string) bool { return a.users == nil || a.users.snapshot().hasSubject(subject) }
 	isCurrent := func(subject string) bool {
 		name, directory := strings.TrimPrefix(subject, policy.KindUser), a.cfg.Elsewhere.Directory
-		if directory == nil || inFile(subject) || a.mayBeOIDC(name) {
+		if inFile(subject) || a.mayBeOIDC(name) {
 			return true
+		}
+		if directory == nil {
+			return a.cfg.Path == ""
 		}
 		if unavailable {
 			return false

@@ -60,7 +60,7 @@ func (a *Authenticator) mapWorkload(access meta.Access, l *login) error {
 		return unauthenticated("the %s is valid, but no robot trusts its claims (issuer %s, sub %.200q)%s",
 			credential, token.Issuer, token.subject(), a.describeNearMatch(access.Rules(), token))
 	}
-	mapped = slices.DeleteFunc(mapped, func(t policy.Trusted) bool { return a.issuerChanged(access, token.Issuer, t.Since) })
+	mapped = slices.DeleteFunc(mapped, func(t policy.Trusted) bool { return a.issuerChanged(access, token.Issuer, t.ID, t.Since) })
 	if len(mapped) == 0 {
 		return unauthenticated("the mapping for this %s was written for another URL of the issuer %s: ask an admin to %s",
 			credential, token.Issuer, issuerAdvice)
@@ -124,7 +124,10 @@ func (a *Authenticator) CheckTrust(issuer string, claims map[string][]string) er
 // checkMapping rejects credentials obtained through a trust mapping that this node's configuration no longer allows.
 func (a *Authenticator) checkMapping(access meta.Access, l *login) error {
 	t := access.Rules().Trust(l.Subject, l.Trust)
-	if t != nil && (a.CheckTrust(t.GetIssuer(), policy.ClaimsOf(t)) != nil || a.issuerChanged(access, t.GetIssuer(), t.GetSince())) {
+	if t == nil {
+		return nil
+	}
+	if a.CheckTrust(t.GetIssuer(), policy.ClaimsOf(t)) != nil || a.issuerChanged(access, t.GetIssuer(), l.Trust, t.GetSince()) {
 		return unauthenticated("%s logged in by the issuer %s, which this node's configuration no longer allows", l.Subject, t.GetIssuer())
 	}
 	return nil
@@ -132,9 +135,10 @@ func (a *Authenticator) checkMapping(access meta.Access, l *login) error {
 
 const issuerAdvice = "correct the claims for the new issuer or, if they are still right, remove the mapping and add it again"
 
-// issuerChanged reports whether an issuer had another URL when a policy revision was applied. It ignores trailing slashes.
-func (a *Authenticator) issuerChanged(access meta.Access, issuer string, revision uint64) bool {
-	then, now := access.IssuerURL(issuer, revision), a.cfg.IssuerURLs[issuer]
+// issuerChanged reports whether an issuer had another URL when a policy revision added a mapping. It ignores trailing slashes.
+func (a *Authenticator) issuerChanged(access meta.Access, issuer, mappingID string, revision uint64) bool {
+	then := cmp.Or(a.cfg.Elsewhere.MappingURLs.load()[mappingID], access.IssuerURL(issuer, revision))
+	now := a.cfg.IssuerURLs[issuer]
 	return then != "" && now != "" && strings.TrimRight(then, "/") != strings.TrimRight(now, "/")
 }
 
@@ -144,7 +148,7 @@ func (a *Authenticator) checkIssuerURLs(context.Context) error {
 	_ = a.viewLocal(func(v *meta.View) error { // other checks report an unreadable state
 		for issuer := range a.cfg.IssuerURLs {
 			for _, t := range v.Access().Rules().Mappings(issuer) {
-				if a.issuerChanged(v.Access(), issuer, t.Since) {
+				if a.issuerChanged(v.Access(), issuer, t.ID, t.Since) {
 					robots = append(robots, t.Subject)
 				}
 			}

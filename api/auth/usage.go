@@ -49,7 +49,7 @@ func (a *Authenticator) Run(ctx context.Context) error {
 	health.Watch(health.Part(ctx, "htpasswd"), a.checkReservedLines)
 	health.Watch(health.Part(ctx, "issuers"), a.checkIssuerURLs)
 	left := &leaverCheck{}
-	_ = a.revokeLines(ctx) // the first round repeats a failed call
+	_ = errors.Join(a.recordMappingURLs(), a.revokeLines(ctx)) // the first round repeats a failed call
 	tick := time.NewTicker(flushInterval)
 	defer tick.Stop()
 	for {
@@ -67,7 +67,7 @@ func (a *Authenticator) Run(ctx context.Context) error {
 		if meta.KindOf(err) == metav1.Kind_KIND_UNSUPPORTED { // the uses stay queued until the upgrade is finalized
 			err = nil
 		}
-		health.Done(ctx, err, time.Now().Add(flushInterval))
+		health.Done(ctx, errors.Join(err, a.recordMappingURLs()), time.Now().Add(flushInterval))
 	}
 }
 
