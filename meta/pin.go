@@ -195,7 +195,7 @@ func (v *View) HasPin(repository string, d Digest) (bool, error) {
 	return len(found) > 0, err
 }
 
-// PinnedUntagged lists the digests of at most n pinned manifests that have no tag, starting after the digest after.
+// PinnedUntagged lists the digests of at most n pinned manifests that have no tag but a self tag, starting after the digest after.
 func (v *View) PinnedUntagged(repository, after string, n int) (digests []string, more bool, err error) {
 	return v.PinnedExcept(repository, nil, after, n)
 }
@@ -223,6 +223,6 @@ func (v *View) PinnedExcept(repository string, except []string, after string, n 
 			return "", false
 		}
 		last = d
-		return d.String(), len(v.tagsOf(repository, d, 1)) == 0 && !v.Excludes(except, repository, d)
+		return d.String(), !v.isTagged(repository, d) && !v.Excludes(except, repository, d)
 	})
 }

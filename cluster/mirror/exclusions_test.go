@@ -34,6 +34,7 @@ func TestAPinDoesNotPublishAnExcludedImage(t *testing.T) {
 			internal, public := source.push("team/app:internal", "1"), source.push("team/app:public", "2")
 			source.push("team/app:internal", "3")
 			source.push("team/app:public", "4")
+			source.publish(public, "team/app", "sha256-"+public.Digest.Encoded())
 			owner.create("m", rule)
 			for _, im := range []remotetest.Image{internal, public} {
 				source.do(`set_pin {repository: "team/app" name: "p" digest: %s ttl: %d}`, source.packedDigest(im), time.Hour)
