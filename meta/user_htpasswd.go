@@ -190,7 +190,7 @@ func (t accounts) noteHtpasswdUser(c *metav1.NotePassword) {
 	case c.GetRemoved():
 		row.Id = ""
 		removal := &metav1.Secret{RemovedLine: line, Nodes: []string{node}}
-		if unset && isRepeated {
+		if unset && (isRepeated || access.RemovedLine(subject) != "") {
 			removal.Source = lookup[metav1.Secret](access.r, lastRemovalKey(subject)).GetSource()
 		} else if unset && line != UnknownLine {
 			removal.Source = FileUnset

@@ -106,7 +106,7 @@ func (a Access) usedBeforeUpgrade(subject, line string) bool {
 			return s.ID == line
 		}
 		isOld := a.system.GetVersion() < version12 || s.GetCreated().GetIndex() <= a.system.GetUpgradeIndex()
-		return isOld && s.GetSource() == "" && s.GetRemovedLine() == "" && !s.Ended(a.wall)
+		return isOld && s.GetSource() == "" && a.RequiredLine(s, "") == "" && !s.Ended(a.wall)
 	})) > 0
 }
 

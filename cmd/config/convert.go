@@ -62,7 +62,7 @@ func (c *Config) ForAuth(m *metrics.Registry, log *slog.Logger) auth.Config {
 		Mode:              cmp.Or(c.Auth.Kind, auth.ModeNone),
 		Realm:             c.Auth.Realm,
 		Path:              c.Auth.Path,
-		AllowEmptyFile:    len(c.Auth.methods) > 1,
+		AllowEmptyFile:    c.Auth.hasOtherUsers(),
 		RequireTOTP:       c.Auth.RequireTOTP,
 		LocalDisabled:     c.Auth.LocalDisabled,
 		Host:              c.HTTP.Host,

@@ -33,6 +33,13 @@ func (a AuthConfig) Login() bool { return a.Kind != "" && a.Kind != auth.ModeNon
 // Has reports whether an authentication method is configured: "local", "htpasswd", "ldap", "oidc" or "token".
 func (a AuthConfig) Has(method string) bool { return slices.Contains(a.methods, method) }
 
+// hasOtherUsers reports whether people can log in by another method than htpasswd.
+func (a AuthConfig) hasOtherUsers() bool {
+	local := a.Has("local") && !a.LocalDisabled
+	singleSignOn := slices.ContainsFunc(a.OIDC, func(e oidc.Entry) bool { return e.People != nil })
+	return local || singleSignOn || a.Has("ldap") || a.Has("token")
+}
+
 // resolve determines the enabled authentication methods, which can be combined. REGISTRY_AUTH=none disables all of them.
 // As in distribution, that variable also selects between htpasswd and token.
 func (a *AuthConfig) resolve(p *parser) {

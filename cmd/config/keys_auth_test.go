@@ -34,6 +34,14 @@ func TestAuthMethodsCanBeCombined(t *testing.T) {
 	}
 }
 
+func TestOnlyLoginsOfPeopleAllowAnEmptyHtpasswdFile(t *testing.T) {
+	for other, want := range map[string]bool{"": false, withOIDC: false, "  local: {disabled: true}\n": false, "  local:\n": true} {
+		if got := mustParse(t, withAuth+withFile+other).Auth.hasOtherUsers(); got != want {
+			t.Errorf("%q: got %v, want %v", other, got, want)
+		}
+	}
+}
+
 func TestInvalidIssuersAreRejected(t *testing.T) {
 	const entry, google = withOIDC + "  - ", "{name: g, audience: c, issuer: 'https://accounts.google.com', "
 	for _, c := range [][3]string{
