@@ -7,7 +7,7 @@ import (
 	"strings"
 )
 
-// Gone returns the given vulnerabilities that clean scans or deletions have removed from the tagged images of a repository. A
+// Gone returns the given vulnerabilities that clean scans or deletions have removed from the used images of a repository. A
 // vulnerability remains while any stored report has it, regardless of severity, exemptions, VEX statements and the configured
 // scanners. rest is called before each manifest, and its error ends the call.
 func (t Tickets) Gone(repository string, ids []string, rest func() error) (gone map[string]bool, err error) {
@@ -44,13 +44,13 @@ func (t Tickets) Gone(repository string, ids []string, rest func() error) (gone 
 type evidence struct {
 	search     imageSearch
 	repository string
-	// gone holds the vulnerabilities that no tagged image has had so far.
+	// gone holds the vulnerabilities that no image in use has had so far.
 	gone map[string]bool
-	// absent holds the platforms that tagged indexes list, but that the repository lacks. replaced maps a vulnerability to the
-	// platforms of the untagged images that have it. An unknown platform is "".
+	// absent holds the platforms that indexes in use list, but that the repository lacks. replaced maps a vulnerability to the
+	// platforms of the unused images that have it. An unknown platform is "".
 	absent   map[string]bool
 	replaced map[string][]string
-	// unassessed is true if the operating system of a tagged image was not checked. Then only the vulnerabilities in
+	// unassessed is true if the operating system of an image in use was not checked. Then only the vulnerabilities in
 	// inLanguagePackage can be gone. They come from reports that have no other packages.
 	unassessed        bool
 	inLanguagePackage map[string]bool
@@ -62,8 +62,8 @@ func (e *evidence) mayBeAbsent(platform string) bool {
 
 func (e *evidence) add(d Digest) {
 	v := e.search.v
-	if v.taggedReference(e.repository, d) == "" {
-		e.addUntagged(d)
+	if v.referenceInUse(e.repository, d) == "" {
+		e.addUnused(d)
 		return
 	}
 	if e.lacksOnlyOperatingSystem(d) {
@@ -82,7 +82,7 @@ func (e *evidence) add(d Digest) {
 	}
 }
 
-func (e *evidence) addUntagged(d Digest) {
+func (e *evidence) addUnused(d Digest) {
 	v, platform := e.search.v, ""
 	for _, index := range v.parents(e.repository, d, 1) {
 		platform = platformName(v.body(index), d)

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/pontoon-registry/pontoon/meta/units"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
@@ -71,9 +72,9 @@ type Exposure struct {
 	Images   []string
 }
 
-// Exposures returns the vulnerabilities of at least a severity in the tagged images of a repository, by Ticket.vulnerability.
+// Exposures returns the vulnerabilities of at least a severity in the used images of a repository, by Ticket.vulnerability.
 // It omits those that a trusted VEX statement suppresses, or that are exempted at the wall time now. complete is false if
-// there may be others, because a tagged image is not scanned or the repository is being restored. rest is called before
+// there may be others, because an image in use is not scanned or the repository is being restored. rest is called before
 // each manifest, and its error ends the call.
 func (t Tickets) Exposures(
 	repository string, severity metav1.Severity, now int64, rest func() error,
@@ -98,7 +99,7 @@ func (t Tickets) Exposures(
 			return false
 		}
 		d, _ := cutDigest(k[len(prefix):])
-		reference := v.taggedReference(repository, d)
+		reference := v.referenceInUse(repository, d)
 		if reference == "" {
 			return true
 		}
@@ -116,6 +117,36 @@ func (t Tickets) Exposures(
 		return nil, false, err
 	}
 	return all, complete, v.err
+}
+
+// pullKeepsInUse is how long an untagged image is in use after a pull.
+const pullKeepsInUse = 7 * units.Day
+
+// referenceInUse returns a reference to a manifest or to an index that contains it, if one of them has a tag other than its self tag, is
+// pinned, or was recently pulled without having a tag. Otherwise it returns "".
+func (v *View) referenceInUse(repository string, d Digest) string {
+	lineage := walkRelatives(d, func(from Digest, n int) []Digest { return v.parents(repository, from, n) })
+	var pulled pullStamp
+	inUse := lineage.cut
+	for _, relative := range lineage.all {
+		for _, tag := range v.tagsOf(repository, relative, 2) {
+			if !isSelfTag(tag, relative) {
+				return repository + ":" + tag
+			}
+		}
+		pinned, _ := v.HasPin(repository, relative) // the error is kept in rows.err
+		inUse = inUse || pinned
+		pulled.add(v.pulls(repository, relative))
+	}
+	hadTagAtPull := func(relative Digest) bool {
+		values := v.formerTags(v.life(repository), relative)
+		return slices.ContainsFunc(values, func(value Value) bool { return value.GetEnded().GetIndex() > pulled.index })
+	}
+	isRecent := pulled.index > 0 && v.now()-pulled.time < pullKeepsInUse
+	if inUse || (isRecent && !slices.ContainsFunc(lineage.all, hadTagAtPull)) {
+		return repository + "@" + d.String()
+	}
+	return ""
 }
 
 // taggedReference returns a tag of a manifest or of an index that contains it, with the repository. It returns "" if there is no

@@ -18,7 +18,8 @@
 //     through a restore, the issue gets another comment. A change of the configuration causes no comment.
 //   - JIRA-4: Nothing is sent while the cluster is paused, or before it has command version 10.
 //   - JIRA-5: Text from images and scanners is never interpreted as markup, and the token is never logged.
-//   - JIRA-6: A renamed repository keeps its unresolved issues. A later repository with its old name gets its own.
+//   - JIRA-6: A renamed repository keeps its unresolved issues, and the resolved issues of its aliases. A later repository with its
+//     old name gets its own.
 //
 // # Non-guarantees
 //

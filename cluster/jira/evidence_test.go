@@ -213,3 +213,62 @@ func TestRejectedIssuesAreAProblemAndLeaveTheLimitToOthers(t *testing.T) {
 		w.want(first, "CVE-1 (high) in a/y")
 	})
 }
+
+func TestOnlyImagesInUseKeepAVulnerability(t *testing.T) {
+	pull := fmt.Sprintf(`add_pulls {pulls {repository: "a/x" digest: %s count: 1}}`, digest("A"))
+	pin := fmt.Sprintf(`set_pin {repository: "a/x" digest: %s name: "p" ttl: %d}`, digest("A"), time.Hour)
+	for _, c := range []struct{ name, tag, afterFix, want string }{
+		{"pinned", "v", pin, first},
+		{"pulled", "v", pull, first},
+		{"self tag", fmt.Sprintf("sha256-%x", fmt.Sprintf("%32s", "A")), `tidy {}`, first + ", gone"},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			withHarness(t, func(w *harness) {
+				w.scanned("a/x", "v", "A", "CVE-1/HIGH")
+				w.push("a/x", c.tag, "A")
+				w.do("%s", pull)
+				w.lead(15)
+				w.scanned("a/x", "v", "B")
+				w.do("%s", c.afterFix)
+				w.lead(15)
+				w.want(c.want)
+				time.Sleep(8 * 24 * time.Hour)
+				w.lead(2)
+				w.want(first + ", gone")
+			})
+		})
+	}
+}
+
+func TestARejectedReturnIsRetriedAndBlocksNoOtherIssue(t *testing.T) {
+	withHarness(t, func(w *harness) {
+		const critical = "CVE-1 (critical) in a/x"
+		w.scanned("a/x", "v", "A", "CVE-1/CRITICAL")
+		move := func(image string) {
+			for n := range maxFailures {
+				w.push("a/x"+strings.Repeat("x", n), "v", image)
+			}
+			w.lead(15)
+		}
+		move("A")
+		w.scanned("a/x", "v", "B")
+		move("B")
+		w.intercept = func(res http.ResponseWriter, r *http.Request) bool {
+			closed := strings.HasSuffix(r.URL.Path, "/comment")
+			if closed {
+				res.WriteHeader(http.StatusBadRequest)
+				fmt.Fprint(res, `{"errorMessages": ["The issue is closed."]}`)
+			}
+			return closed
+		}
+		w.scanned("b/x", "v", "C", "CVE-2/HIGH")
+		move("A")
+		w.wantKeys("b/x", "[SEC-4]")
+		if !w.stats.Failing {
+			t.Errorf("the failure is not reported: %+v", w.stats)
+		}
+		w.intercept = nil
+		w.lead(1)
+		w.want(critical+", gone, again", critical+"x, gone, again", critical+"xx, gone, again", "CVE-2 (high) in b/x")
+	})
+}

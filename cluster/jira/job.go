@@ -24,9 +24,12 @@ const (
 	// taskTimeout limits all requests and proposals for one ticket. It is far below indexDelay, so a deposed leader cannot
 	// create an issue after its successor has stopped searching for it.
 	taskTimeout = time.Minute
-	// maxFailures is the number of error responses that ends a comparison. Rejected creations do not count.
+	// maxFailures is the number of error responses that ends a comparison. Rejected creations and comments do not count.
 	maxFailures = 3
 )
+
+// errReturnRejected means that an issue still says that its vulnerability is gone. Each comparison retries the comment.
+var errReturnRejected = errors.New("cannot report that the vulnerability has returned: reopen the issue, or allow comments")
 
 // Config configures a Job. All fields except DataCenter, User, Fields and Repositories are required.
 type Config struct {
@@ -146,7 +149,7 @@ func (p *pass) run(ctx context.Context) (first error) {
 			return err
 		}
 		first = cmp.Or(first, err)
-		if len(p.rejectedAt) == rejected {
+		if len(p.rejectedAt) == rejected && !errors.Is(err, errReturnRejected) {
 			failures++
 		}
 		if failures == maxFailures {
@@ -185,8 +188,7 @@ func (p *pass) perform(ctx context.Context, t task) error {
 		return p.put(ctx, &metav1.PutTicket{Ticket: t.ticket, Delete: true})
 	}
 	if t.ticket.GetKey() == "" || t.action == actionRelink {
-		t.ticket.Key, err = p.client.search(ctx, p.label(t.ticket))
-		if err != nil {
+		if err := p.findIssue(ctx, t); err != nil {
 			return err
 		}
 	}
@@ -284,11 +286,14 @@ func (p *pass) resolve(ctx context.Context, t task) (err error) {
 	return p.put(ctx, &metav1.PutTicket{Ticket: t.ticket, Delete: true})
 }
 
-// comment adds a comment to an issue. It drops the comment if the issue was deleted or is read-only, because a retry would
-// fail too and block the other tickets.
+// comment adds a comment to an issue. It drops the comment if the issue was deleted, or if a read-only issue rejects the comment
+// that the vulnerability is gone.
 func (p *pass) comment(ctx context.Context, t task, lines []string) error {
 	err := p.client.comment(ctx, t.ticket.GetKey(), lines)
 	if failure := new(statusError); errors.As(err, &failure) && failure.rejectsRequest() {
+		if t.action != actionResolve && failure.status != http.StatusNotFound {
+			return fmt.Errorf("%w: %w", errReturnRejected, err)
+		}
 		p.cfg.Log.Warn("dropped a comment that Jira rejected", "issue", t.ticket.GetKey(), "error", err)
 		p.record(func(s *Stats) { s.Failures++ })
 		p.dropped = health.Advise(fmt.Errorf("dropped a comment: %w", err), "unless the issue was deleted, allow jira.user to add comments")

@@ -77,6 +77,8 @@ type task struct {
 	attempted, recent, retry bool
 	// mayBeResolved is true if the issue may say that the vulnerability is gone.
 	mayBeResolved bool
+	// aliases are the former names of a new ticket's repository.
+	aliases []*metav1.Alias
 }
 
 // priority is highest for the tasks that finish an existing ticket, followed by new issues by severity, and then by retries.
@@ -171,11 +173,12 @@ func (p *pass) planRepository(v *meta.View, repository string, rest func() error
 		p.planTicket(task{ticket: ticket, exposure: exposures[id], deleted: deleted}, covered, gone[id])
 		delete(exposures, id)
 	}
+	aliases, err := v.AliasesOf(repository)
 	for id, e := range exposures {
-		p.tasks = append(p.tasks, task{ticket: p.newTicket(repository, id), exposure: e})
+		p.tasks = append(p.tasks, task{ticket: p.newTicket(repository, id), exposure: e, aliases: aliases})
 	}
 	p.waiting += len(exposures)
-	return nil
+	return err
 }
 
 // planTicket adds the task that a stored ticket needs, if any. A ticket is kept until its vulnerability is gone, so that no change

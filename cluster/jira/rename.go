@@ -44,6 +44,22 @@ func (p *pass) move(ctx context.Context, old *metav1.Ticket, current string) err
 	return p.put(ctx, &metav1.PutTicket{Ticket: old, Delete: true})
 }
 
+// findIssue sets the key of a ticket, or clears it if there is no issue. A resolved issue can have the label of a former name.
+func (p *pass) findIssue(ctx context.Context, t task) (err error) {
+	t.ticket.Key, err = p.client.search(ctx, p.label(t.ticket))
+	for _, alias := range t.aliases {
+		if err != nil || t.ticket.GetKey() != "" {
+			break
+		}
+		former := p.newTicket(alias.GetName(), t.ticket.GetVulnerability())
+		t.ticket.Key, err = p.client.search(ctx, p.label(former))
+		if t.ticket.GetKey() != "" {
+			t.ticket.OpenedAs = cmp.Or(former.GetOpenedAs(), alias.GetName())
+		}
+	}
+	return err
+}
+
 func (p *pass) findTakenLabels(v *meta.View) error {
 	p.taken = map[string]bool{}
 	return v.Tickets().Each(func(t *metav1.Ticket) {

@@ -30,6 +30,12 @@ func TestARenamedRepositoryKeepsItsIssue(t *testing.T) {
 			w.scanned("z/x", "v", "B")
 			w.lead(15)
 			w.want(issue + ", gone")
+			w.push("z/x", "v", "A")
+			w.lead(15)
+			w.lead(15)
+			if got := w.jira.Issues(); len(got) != 1 || len(got[0].Comments) < 2 {
+				t.Errorf("after a rollback, Jira has %+v", got)
+			}
 		})
 	}
 }
