@@ -57,6 +57,13 @@ func ParseKey(key string) (name Name, object int, err error) {
 	return name, int(n), nil
 }
 
+// MayMatchLayers reports whether the key of a layer can start with prefix. Clusters have hexadecimal epochs. An imported layer is in
+// OldFolder, in the folder of its digest algorithm.
+func MayMatchLayers(prefix string) bool {
+	first, _, _ := strings.Cut(prefix, "/")
+	return strings.Trim(first, "0123456789abcdef") == "" || strings.HasPrefix(OldFolder, first) || strings.HasPrefix("sha256", first)
+}
+
 // ValidateObjectName validates a name for Objects. A name has 1 to 8 slash-separated elements. Each consists of 1 to 128
 // of the characters a-z A-Z 0-9 . _ - and does not start with a dot.
 func ValidateObjectName(name string) error {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"path"
 	"slices"
 	"strings"
 	"time"
@@ -133,14 +134,23 @@ func (r lifecycleRule) reach(root string) (layers, backups bool) {
 	if r.onlyNoncurrent() || c.DaysSinceCustomTime != nil || c.CustomTimeBefore != "" { // the registry sets no custom time
 		return false, false
 	}
+	if len(c.MatchesSuffix) > 0 && !slices.ContainsFunc(c.MatchesSuffix, mayEndName) {
+		return false, false
+	}
 	layers = len(c.MatchesPrefix) == 0
 	for _, prefix := range c.MatchesPrefix {
 		below, inside := strings.CutPrefix(prefix, root)
 		first, _, _ := strings.Cut(below, "/")
-		layers = layers || strings.HasPrefix(root, prefix) || (inside && strings.Trim(first, "abcdefghijklmnopqrstuvwxyz0123456789") == "")
-		backups = backups || (inside && (strings.HasPrefix(below, auxiliaryPrefix) || first+"/" == objectsPrefix))
+		layers = layers || strings.HasPrefix(root, prefix) || (inside && blobs.MayMatchLayers(below))
+		isAuxiliary := strings.HasPrefix(below, auxiliaryPrefix) || strings.HasPrefix(auxiliaryPrefix, below)
+		backups = backups || (inside && (isAuxiliary || first+"/" == objectsPrefix))
 	}
 	return layers, backups
+}
+
+// mayEndName reports whether one of the registry's objects can have a suffix. It is false only for common extensions of other files.
+func mayEndName(suffix string) bool {
+	return !slices.Contains([]string{".log", ".txt", ".csv", ".bak", ".tmp", ".zip"}, path.Ext(suffix))
 }
 
 func (s *Store) checkRule(r lifecycleRule, uploads time.Duration) (s3.Finding, bool) {

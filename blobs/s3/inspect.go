@@ -186,8 +186,7 @@ func (in *inspector) expiresVersions(rule types.LifecycleRule) bool {
 // allow strictly more than uploadTTL.
 func (in *inspector) checkRule(rule types.LifecycleRule) (found []Finding) {
 	prefix, tagged := ruleScope(rule)
-	overlaps := strings.HasPrefix(prefix, in.prefix) || strings.HasPrefix(in.prefix, prefix)
-	if rule.Status != types.ExpirationStatusEnabled || !overlaps {
+	if rule.Status != types.ExpirationStatusEnabled || !prefixesOverlap(prefix, in.prefix) {
 		return nil
 	}
 	name := fmt.Sprintf("lifecycle rule %q (prefix %q)", aws.ToString(rule.ID), prefix)
@@ -204,7 +203,7 @@ func (in *inspector) checkRule(rule types.LifecycleRule) (found []Finding) {
 	expires := !tagged && rule.Expiration != nil && (rule.Expiration.Days != nil || rule.Expiration.Date != nil)
 	archive := archiveClass(rule)
 	if !in.mayBeLayers(prefix) {
-		mayBeBackups := !tagged && strings.HasPrefix(prefix, in.prefix+auxiliaryPrefix)
+		mayBeBackups := !tagged && prefixesOverlap(prefix, in.prefix+auxiliaryPrefix)
 		if mayBeBackups && archive != "" {
 			addGrave("transition", "moves backups to %s, where they cannot be read at once: restores fail. Remove the transition", archive)
 		}
@@ -213,7 +212,7 @@ func (in *inspector) checkRule(rule types.LifecycleRule) (found []Finding) {
 				"a restore may find them missing or incomplete. "+
 				"Remove the rule: backup.keep and backup.keepfor already limit backups")
 		}
-		mayBeMarkers := strings.HasPrefix(prefix, in.prefix+objectsPrefix) || strings.HasPrefix(in.prefix+objectsPrefix, prefix)
+		mayBeMarkers := prefixesOverlap(prefix, in.prefix+objectsPrefix)
 		if mayBeMarkers && !tagged && (expires || archive != "") {
 			addGrave("backups", "deletes or archives the ownership marker, which stops garbage collection. Remove the rule")
 		}
@@ -239,6 +238,8 @@ func (in *inspector) checkRule(rule types.LifecycleRule) (found []Finding) {
 	return found
 }
 
+func prefixesOverlap(a, b string) bool { return strings.HasPrefix(a, b) || strings.HasPrefix(b, a) }
+
 // archiveClass returns the first storage class of a rule's transitions whose objects must be restored before a read, or "". Besides
 // Amazon's DEEP_ARCHIVE, it recognizes Tencent's ARCHIVE, and Alibaba's Archive and ColdArchive.
 func archiveClass(rule types.LifecycleRule) types.TransitionStorageClass {
@@ -253,11 +254,9 @@ func archiveClass(rule types.LifecycleRule) types.TransitionStorageClass {
 // auxiliaryPrefix starts the names of the objects that are stored next to the layers: backups and the ownership marker.
 const auxiliaryPrefix = "pontoon-"
 
-// mayBeLayers reports whether a rule's prefix can match layers. Their keys start with an epoch, which consists of
-// lowercase letters and digits.
+// mayBeLayers reports whether a rule's prefix can match layers.
 func (in *inspector) mayBeLayers(prefix string) bool {
-	epoch, _, _ := strings.Cut(strings.TrimPrefix(prefix, in.prefix), "/")
-	return len(prefix) <= len(in.prefix) || strings.Trim(epoch, "abcdefghijklmnopqrstuvwxyz0123456789") == ""
+	return len(prefix) <= len(in.prefix) || blobs.MayMatchLayers(strings.TrimPrefix(prefix, in.prefix))
 }
 
 // ruleScope returns the prefix that rule applies to, and whether it matches only tagged objects.

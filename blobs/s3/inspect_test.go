@@ -124,6 +124,8 @@ func TestInspectReportsHarmfulLifecycleRules(t *testing.T) {
 		"below our prefix":           {begin + "<Filter><Prefix>registry/abc/</Prefix></Filter>" + days + end, "expiration!"},
 		"only backups":               {begin + "<Filter><Prefix>registry/pontoon-backup/</Prefix></Filter>" + days + abort("1") + end, "backups!"},
 		"of others beside us":        {begin + "<Filter><Prefix>registry/old-logs/</Prefix></Filter>" + days + abort("1") + end, ""},
+		"logs beside us":             {begin + "<Prefix>registry/logs/</Prefix>" + days + end, ""},
+		"start of backups":           {begin + "<Prefix>registry/pontoon</Prefix>" + days + end, "backups!"},
 		"old form":                   {begin + "<Prefix>regis</Prefix>" + days + end, "expiration!"},
 		"another prefix":             {begin + "<Filter><Prefix>logs/</Prefix></Filter>" + days + abort("1") + end, ""},
 		"disabled":                   {"<Rule><ID>r</ID><Status>Disabled</Status>" + all + days + abort("1") + end, ""},
