@@ -205,3 +205,20 @@ func (s Seen) In(repository string) (manifests map[Digest]bool, tags map[string]
 	})
 	return manifests, tags, s.v.err
 }
+
+// FirstTag returns the first tag that a pass has recorded, or nil if the first maxStep repositories have none.
+func (s Seen) FirstTag() (*metav1.SeenTag, error) {
+	after := ""
+	for range maxStep {
+		names, err := s.Repositories(after, 1)
+		if len(names) == 0 {
+			return nil, err
+		}
+		after = names[0]
+		if key := s.v.first(prefixEnd(seenKey(s.store, after, "")), prefixEnd(seenPrefix(s.store, after))); key != nil {
+			tag, _ := cutName(key[len(seenPrefix(s.store, after)):])
+			return s.Tag(after, tag)
+		}
+	}
+	return nil, s.v.err
+}

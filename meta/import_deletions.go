@@ -39,20 +39,23 @@ func (t *txn) recordDeletion(repository, tag string, d Digest) {
 	}
 }
 
-// deletedSince reports whether a tag value, or a manifest if tag is empty, was deleted here after a date of the old registry.
-func (r *rows) deletedSince(store, repository, tag string, d Digest, date int64) bool {
+// deletedAt returns the wall time at which a tag value, or an absent manifest if tag is empty, was deleted here, or 0.
+func (r *rows) deletedAt(store, repository, tag string, d Digest) int64 {
 	deletion := &metav1.Stamp{}
-	return r.read(deletionKey(store, repository, tag, d), deletion) && deletion.GetWallTime() >= date
+	if !r.read(deletionKey(store, repository, tag, d), deletion) || (tag == "" && r.manifest(repository, d) != nil) {
+		return 0
+	}
+	return deletion.GetWallTime()
 }
 
-// DeletedSince reports whether a manifest was deleted here after the date at which the old registry got it. It knows the deletions
+// DeletedAt returns the wall time at which an absent manifest was deleted here, or 0. It knows the deletions
 // since version 12 and the first pass, except those of images that were pushed after the store was migrated.
-func (s Seen) DeletedSince(repository string, d Digest, date int64) (bool, error) {
-	deleted := s.v.deletedSince(s.store, repository, "", d, date)
-	return deleted, s.v.err
+func (s Seen) DeletedAt(repository string, d Digest) (int64, error) {
+	at := s.v.deletedAt(s.store, repository, "", d)
+	return at, s.v.err
 }
 
-// EarlierDeletions has the deletions in one repository that Seen.DeletedSince does not know. It may outlive the View.
+// EarlierDeletions has the deletions in one repository that Seen.DeletedAt does not know. It may outlive the View.
 type EarlierDeletions struct {
 	// repository is the wall time at which the whole repository was deleted, or 0.
 	repository int64

@@ -17,7 +17,8 @@ import (
 //	new or moved                    TagNew         TagMoved      TagKept, unless the digests are equal
 //	deleted                         stays absent   TagDeleted    stays
 //
-// A new or moved tag is not written if that value or its image was deleted here after the old registry got it.
+// A new or moved tag is not written if that value or its image was deleted here. If the old registry's date is later, the
+// result is TagKept, because a new push is indistinguishable from a clock that is ahead.
 type TagCourse int
 
 // Values of TagCourse.
@@ -28,7 +29,7 @@ const (
 	// TagMoved also covers a repeated push of the same image, which renews the tag's date.
 	TagMoved
 	TagDeleted
-	// TagKept is a conflict: importing the tag would undo a push, so it is rejected.
+	// TagKept is a conflict: importing the tag would undo a push or a deletion, so it is rejected.
 	TagKept
 )
 
@@ -46,12 +47,14 @@ func (r *rows) importAction(store, repository string, c *metav1.AdoptTag, seen *
 	if !writes || c.GetAgain() {
 		return course
 	}
-	d, date := Digest(c.GetNow().GetDigest()), c.GetNow().GetDate()
-	imageDeleted := r.deletedSince(store, repository, "", d, date) && r.manifest(repository, d) == nil
-	if imageDeleted || r.deletedSince(store, repository, c.GetName(), d, date) {
+	d := Digest(c.GetNow().GetDigest())
+	switch deleted := max(r.deletedAt(store, repository, "", d), r.deletedAt(store, repository, c.GetName(), d)); {
+	case deleted == 0, d == Digest(local.GetDigest()):
+		return course
+	case deleted >= c.GetNow().GetDate():
 		return TagStays
 	}
-	return course
+	return TagKept
 }
 
 // importActionFor implements the table of TagCourse.
@@ -77,12 +80,12 @@ func importActionFor(c *metav1.AdoptTag, seen *metav1.SeenTag, local *metav1.Tag
 // Course returns the action that AdoptContent would take for a tag now. It returns an error for TagKept, and if a tag
 // protection or a pin forbids the action.
 func (s Seen) Course(g Guard, c *metav1.AdoptTag) (TagCourse, error) {
-	local := s.v.tag(g.repository, c.GetName())
-	course := s.v.importAction(s.store, g.repository, c, s.v.seenTag(s.store, g.repository, c.GetName()), local)
+	seen, local := s.v.seenTag(s.store, g.repository, c.GetName()), s.v.tag(g.repository, c.GetName())
+	course := s.v.importAction(s.store, g.repository, c, seen, local)
 	var err error
 	switch course {
 	case TagKept:
-		err = tagConflict(c, local)
+		err = tagConflict(c, seen, local)
 	case TagDeleted:
 		err = g.DropTag(c.GetName())
 	case TagMoved:
@@ -93,7 +96,11 @@ func (s Seen) Course(g Guard, c *metav1.AdoptTag) (TagCourse, error) {
 	return course, cmp.Or(s.v.err, err)
 }
 
-func tagConflict(c *metav1.AdoptTag, local *metav1.Tag) error {
+func tagConflict(c *metav1.AdoptTag, seen *metav1.SeenTag, local *metav1.Tag) error {
+	if importActionFor(c, seen, local) != TagKept {
+		return Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_TAG,
+			"the tag or its image was deleted here. To import it, run `pontoon import in-place` with --reimport-deleted")
+	}
 	return Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_TAG,
 		"the tag was written here and keeps %s; in the old registry it is %s. To import it, delete the tag here first",
 		Digest(local.GetDigest()), Digest(c.GetNow().GetDigest()))
@@ -115,7 +122,7 @@ func (t *txn) adoptTag(store, repository string, c *metav1.AdoptTag) error {
 	}
 	switch t.importAction(store, repository, c, seen, local) {
 	case TagKept:
-		return tagConflict(c, local)
+		return tagConflict(c, seen, local)
 	case TagDeleted:
 		_, err := t.deleteTag(&metav1.DeleteTag{Repository: repository, Tag: name})
 		return err

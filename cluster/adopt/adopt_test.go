@@ -411,8 +411,8 @@ func TestPassRevivesNothingThatWasDeletedBeforeItWasSeen(t *testing.T) {
 
 	s.date = time.Now()
 	s.put(app, "pushed-again", untagged)
-	s.pass("", "manifests: 1 blobs: 1 new_tags: 1 unchanged_tags: 4")
-	s.pass("again: true", "manifests: 2 blobs: 2 new_tags: 3 unchanged_tags: 2")
+	s.pass("", "kept_tags: 1 unchanged_tags: 4", "kept "+app+" pushed-again|deleted here", manifestNote(noteKept, untagged, ""))
+	s.pass("again: true", "manifests: 3 blobs: 3 new_tags: 4 unchanged_tags: 1")
 	s.expectTags(app, map[string]string{"v1": v1, "leak": leak, "dropped": kept, "pushed-again": untagged})
 }
 

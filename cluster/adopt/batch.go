@@ -160,7 +160,7 @@ func (r *repository) count(it item) error {
 	switch {
 	case it.forget != "":
 		deleted := skipf(noteDeleted,
-			"it was deleted at the source. Only its tags are deleted here; to delete the manifest, use pontoon manifest delete")
+			"it was deleted at the source. The manifest is kept here; to delete it, use pontoon manifest delete")
 		return r.reportSkip(it.forget.String(), deleted, nil)
 	case it.manifest.GetFacts() != nil:
 		n.Manifests = 1

@@ -91,7 +91,7 @@ func (r *repository) loadSeen(ctx context.Context) error {
 	return err
 }
 
-// detectSwitch sets r.switched if the store's migration has begun, or if an active rule pushes the repository to the old Harbor.
+// detectSwitch sets r.switched if the store's migration has begun, or if the repository has a rule that pushes to the old Harbor.
 func (r *repository) detectSwitch(v *meta.View) error {
 	stores, err := v.AdoptedStores()
 	r.switched = slices.ContainsFunc(stores, func(s meta.Adopted) bool { return s.Name == r.req.GetStore() && s.IsSettling })
@@ -100,7 +100,7 @@ func (r *repository) detectSwitch(v *meta.View) error {
 	}
 	rules, err := v.Mirrors().Using(r.req.GetHarbor())
 	r.switched = slices.ContainsFunc(rules, func(m *metav1.Mirror) bool {
-		return !m.GetPaused() && !m.GetRule().GetPull() && policy.Covers([]string{m.GetRule().GetRepositories()}, r.name)
+		return !m.GetRule().GetPull() && policy.Covers([]string{m.GetRule().GetRepositories()}, r.name)
 	})
 	return err
 }
@@ -157,10 +157,18 @@ func (r *repository) newManifests(ctx context.Context) ([]meta.Digest, error) {
 		return nil, err
 	}
 	all = slices.DeleteFunc(all, func(d meta.Digest) bool { return deleted[d] })
-	return r.filter(ctx, all, func(v *meta.View, d meta.Digest) (bool, error) {
-		deleted, err := v.Seen(r.req.GetStore()).DeletedSince(r.name, d, r.manifests[d])
-		return !deleted, err
+	mayBeNewer := map[meta.Digest]bool{}
+	all, err = r.filter(ctx, all, func(v *meta.View, d meta.Digest) (bool, error) {
+		at, err := v.Seen(r.req.GetStore()).DeletedAt(r.name, d)
+		if at != 0 && at < r.manifests[d] {
+			mayBeNewer[d] = true
+		}
+		return at == 0, err
 	})
+	for _, d := range slices.Sorted(maps.Keys(mayBeNewer)) {
+		err = cmp.Or(err, r.reportSkip(d.String(), skipf(noteKept, "it was deleted here; to import it, add --reimport-deleted"), nil))
+	}
+	return all, err
 }
 
 // deletedEarlier returns the manifests that are in r.deleted, together with their children.

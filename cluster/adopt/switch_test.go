@@ -24,6 +24,8 @@ func TestPassDeletesNoTagsAfterTheSwitch(t *testing.T) {
 	h, _ := s.switchFromHarbor()
 	h.change(func() { h.repositories[app][0].tags = nil })
 	s.pass(fromHarbor, "kept_tags: 1", "kept "+app+" v1|pontoon tag delete")
+	s.do(`steer_mirror {name: "rollback" steering: STEERING_PAUSE}`)
+	s.pass(fromHarbor, "kept_tags: 1", "kept "+app+" v1|pontoon tag delete")
 	s.do(`remove_mirror {name: "rollback"}`)
 	s.do(`decide_store {name: "old" verdict: STORE_VERDICT_SETTLE}`)
 	s.pass(fromHarbor, "kept_tags: 1", "kept "+app+" v1|pontoon tag delete")
@@ -59,4 +61,16 @@ func TestPassRevivesNothingAfterTheMigration(t *testing.T) {
 	s.do(`decide_store {name: "old" verdict: STORE_VERDICT_SETTLE}`)
 	s.do(`delete_manifest {repository: %q digest: %+q for_ever: true}`, app, digestOfText(leak).Bytes())
 	s.pass("", "unchanged_tags: 1")
+}
+
+func TestPassRevivesNothingIfTheOldClockIsAhead(t *testing.T) {
+	s := newFixture(t)
+	s.do(`adopt_store {name: "old"}`)
+	s.date = time.Now().Add(time.Hour)
+	leak := s.push(app, "leak", s.image(app, "leak", "secret"))
+	s.do(`delete_manifest {repository: %q digest: %+q for_ever: true}`, app, digestOfText(leak).Bytes())
+	s.pass("", "kept_tags: 1", "kept "+app+" leak|--reimport-deleted", manifestNote(noteKept, leak, ""))
+	if s.manifest(leak) != nil {
+		t.Error("the deleted image was imported")
+	}
 }

@@ -2,7 +2,6 @@ package mirror
 
 import (
 	"context"
-	"slices"
 	"strings"
 
 	"github.com/pontoon-registry/pontoon/meta"
@@ -29,8 +28,7 @@ func (p *pair) isOutdatedImport(ctx context.Context, r route, tag string, from, 
 		if r.remote != r.local {
 			return nil
 		}
-		harbors, err := harborsWith(v, r.local, tag)
-		outdated = slices.Contains(harbors, p.rule.GetRemote())
+		outdated, err = isImportedHarbor(v, p.rule.GetRemote(), r.local, tag, row)
 		if outdated && !row.GetAdopted() {
 			outdated, err = p.wasReplacedAtTarget(v, r.local, tag, row, to.digest)
 		}
@@ -66,17 +64,18 @@ func isImported(v *meta.View, repository, tag string, row *metav1.Tag) (bool, er
 	return meta.CopyOf(m).GetExternal(), err
 }
 
-// harborsWith returns the remotes of the Harbors in which an import found a tag.
-func harborsWith(v *meta.View, repository, tag string) (remotes []string, _ error) {
+// isImportedHarbor reports whether a remote is the Harbor from which a tag was imported. For a tag that was pushed here, it reports
+// whether any store was imported from that Harbor.
+func isImportedHarbor(v *meta.View, remote, repository, tag string, row *metav1.Tag) (bool, error) {
 	stores, err := v.AdoptedStores()
 	for _, store := range stores {
 		seen, err := v.Seen(store.Name).Tag(repository, tag)
-		if err != nil {
-			return nil, err
+		if err == nil && seen == nil && !row.GetAdopted() {
+			seen, err = v.Seen(store.Name).FirstTag()
 		}
-		if name := seen.GetHarbor(); name != "" {
-			remotes = append(remotes, name)
+		if err != nil || seen.GetHarbor() == remote {
+			return err == nil, err
 		}
 	}
-	return remotes, err
+	return false, err
 }

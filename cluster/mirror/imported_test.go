@@ -93,13 +93,14 @@ func TestARunKeepsALatePushToHarbor(t *testing.T) {
 		w.do(`adopt_store {name: "old"}`)
 		w.do(`adopt_content {store: "old" repository: "team/app" tags {name: "prod" now {digest: %q harbor: "far"}}}`, old.Bytes())
 		w.create("out", pushRule("**", "far:", overwriteAlways, withEvents))
-		for _, layer := range []string{"first", "second"} {
-			pushed := w.push("team/app:prod", layer)
+		for _, push := range [][2]string{{"prod", "first"}, {"prod", "second"}, {"new", "third"}} {
+			tag, layer := push[0], push[1]
+			pushed := w.push("team/app:"+tag, layer)
 			waitForMirrors()
-			w.wantEqual(w.remote.Tag("team/app", "prod"), pushed.Digest)
-			late := w.remote.AddImage("team/app", "prod", []byte("after "+layer))
+			w.wantEqual(w.remote.Tag("team/app", tag), pushed.Digest)
+			late := w.remote.AddImage("team/app", tag, []byte("after "+layer))
 			w.run("out")
-			w.wantEqual(w.remote.Tag("team/app", "prod"), late.Digest)
+			w.wantEqual(w.remote.Tag("team/app", tag), late.Digest)
 		}
 	})
 }

@@ -97,7 +97,7 @@ func writeImportResult(w io.Writer, req *adminv1.AdoptRequest, res *adminv1.Adop
 		verb.Count(n.GetKeys(), "key"), countRepositories(n.GetRepositories()), took.Round(100*time.Millisecond))
 	verb.Say(w, "%s %s, %s of %s, and %s of tags", action, verb.Count(n.GetManifests(), "manifest"), verb.Count(n.GetBlobs(), "blob"),
 		units.Bytes(n.GetBytes()), verb.Count(n.GetFormerValues(), "former value"))
-	verb.Say(w, "tags: %d new, %d moved, %d deleted, %d unchanged, %d kept as they were written here",
+	verb.Say(w, "tags: %d new, %d moved, %d deleted, %d unchanged, %d kept",
 		n.GetNewTags(), n.GetMovedTags(), n.GetDeletedTags(), n.GetUnchangedTags(), n.GetKeptTags())
 	if n.GetRegainedBlobs() > 0 {
 		verb.Say(w, "found in the store again: %s", verb.Count(n.GetRegainedBlobs(), "lost blob"))
