@@ -220,6 +220,6 @@ func (r comparedRegistry) PolicyStatus(ctx context.Context, repository string) (
 	}
 	defer r.calls.Release(1)
 	listed, err := callPages(ctx, r.a, verdictService, verdictClient.ListVerdicts,
-		&adminv1.ListVerdictsRequest{Repositories: repository, PageSize: pageSize})
-	return listed.GetTags(), err
+		&adminv1.ListVerdictsRequest{Repositories: repository, Untagged: true, PageSize: pageSize})
+	return slices.Concat(listed.GetTags(), listed.GetUntagged()), err
 }

@@ -192,6 +192,9 @@ func TestHarborComparisonFindsPlantedImageDifferences(t *testing.T) {
 		"tag-extra team/app:new: - / sha256:…",
 		"tag-extra team/multi:other: - / sha256:…",
 		"manifest-extra team/multi@sha256:…: - / present")
+
+	r.expect(strings.Replace(policies, "tags: v1, ", "", 1), "apply -f - --yes", exitOK, "")
+	r.expect("", "import harbor compare HARBOR --only images", exitFailure, "scan-missing +team/app@sha256:")
 }
 
 func TestHarborComparisonDoesNotVerifyCachedImages(t *testing.T) {

@@ -108,7 +108,7 @@ type Pontoon interface {
 	// Repositories returns the names of all repositories, and the patterns of the pull-through caches.
 	Repositories(ctx context.Context) (names, caches []string, err error)
 	Content(ctx context.Context, repository string) ([]*adminv1.Tag, []*adminv1.Manifest, error)
-	// PolicyStatus returns the policy results of all tags, or none if the caller may not pull from the repository.
+	// PolicyStatus returns the policy results of all tags and untagged images, or none if the caller may not pull them.
 	PolicyStatus(ctx context.Context, repository string) ([]*adminv1.TagVerdict, error)
 }
 

@@ -122,20 +122,24 @@ func (c *comparison) compareRepository(ctx context.Context, name string, in pres
 	default:
 		c.compareContent(name, source, target)
 	}
-	if len(source.tags) == 0 || len(target.tags) == 0 {
+	if len(source.manifests) == 0 || len(target.manifests) == 0 {
 		return nil
 	}
 	return c.findMissingScans(ctx, name)
 }
 
-// findMissingScans reports the tags whose pulls would fail after the switch, because Harbor's scan reports are not imported.
+// findMissingScans reports the images whose pulls would fail after the switch, because Harbor's scan reports are not imported.
 func (c *comparison) findMissingScans(ctx context.Context, repository string) error {
 	tags, err := c.Pontoon.PolicyStatus(ctx, repository)
 	for _, tag := range tags {
+		name := repository + ":" + tag.GetTag()
+		if tag.GetTag() == "" {
+			name = repository + "@" + tag.GetDigest()
+		}
 		for _, r := range tag.GetRulings() {
 			if r.GetRefusesPulls() && r.GetDeniesUnscanned() && r.GetUnscanned() {
 				effect := "policy " + r.GetRule() + " denies pulls"
-				c.add(Difference{Kind: scanMissing, Name: repository + ":" + tag.GetTag(), Pontoon: effect})
+				c.add(Difference{Kind: scanMissing, Name: name, Pontoon: effect})
 			}
 		}
 	}

@@ -56,6 +56,8 @@ type source struct {
 	sharesAllowlist bool
 	// These map Harbor's IDs to names in Pontoon. They lack the objects that are not converted.
 	users, groups, remotes map[int64]string
+	// harbors holds the IDs of the registry endpoints of the type Harbor.
+	harbors []int64
 	// quotas and caches are keyed by the ID of the project.
 	quotas map[int64]int64
 	caches map[int64]bool

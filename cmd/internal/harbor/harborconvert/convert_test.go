@@ -242,3 +242,15 @@ func TestRulesThatMayNeverWorkAreReported(t *testing.T) {
 	c.wantNote(needsCatalog, "library/pull-all")
 	c.wantNote(invalidReplication, "approved-only", "push releases: its namespace is invalid")
 }
+
+func TestLimitsOfReplicationAreReported(t *testing.T) {
+	h := harbortest.Start(t, "main")
+	h.Set("/registries?sort=id&"+firstPage, `[{"id":1,"name":"dr","type":"harbor","url":"https://dr.example"}]`)
+	h.Set("/replication/policies?sort=id&"+firstPage, `[{"id":1,"name":"all","dest_registry":{"id":1}}]`)
+	report := convert(t, h).Report().Text(0)
+	for _, want := range []string{"omit untagged images", "push to another Harbor"} {
+		if !strings.Contains(report, want) {
+			t.Errorf("expected %q in\n%s", want, report)
+		}
+	}
+}

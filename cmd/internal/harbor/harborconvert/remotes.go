@@ -26,6 +26,9 @@ func (p *part) convertRemotes(ctx context.Context) error {
 			continue
 		}
 		p.remotes[registry.ID] = r.Name
+		if registry.Type == "harbor" {
+			p.harbors = append(p.harbors, registry.ID)
+		}
 		spec := &adminv1.RemoteSpec{Url: r.URL, User: r.User, Ecr: r.ECR, Ca: registry.CA}
 		p.settings = append(p.settings, &adminv1.Object{Name: r.Name, Spec: &adminv1.Object_Remote{Remote: spec}})
 		if r.Name != registry.Name {

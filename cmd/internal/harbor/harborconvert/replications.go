@@ -49,6 +49,12 @@ func (p *part) convertReplications(ctx context.Context) error {
 			if rule.GetEvents() {
 				p.note(firstRun, name)
 			}
+			if len(rule.GetTags()) == 0 || slices.Contains(rule.GetTags(), "*") {
+				p.note(omitsUntagged, name)
+			}
+			if slices.Contains(p.harbors, r.Target.ID) {
+				p.note(pushesToHarbor, name)
+			}
 			if rule.GetPull() && strings.Contains(rule.GetRepositories(), "*") {
 				p.note(needsCatalog, name)
 			}

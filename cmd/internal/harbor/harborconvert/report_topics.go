@@ -110,7 +110,13 @@ var (
 		"To activate it, remove that rule from settings/retention-inactive.yml. Untagged images need gc.untagged."}
 	unscheduledRetention = &topic{Action,
 		"The retention rules of these projects have no schedule, so they run only on demand or on the registry-wide schedule.",
-		"Set a schedule in Harbor and repeat the import, or set it with `pontoon retention update` after the migration."}
+		"Keep Harbor's schedules disabled. When you activate the rules, set each schedule with `pontoon retention update`."}
+	omitsUntagged = &topic{Action,
+		"These replication rules omit untagged images. Harbor also copied images that were pushed only by digest.",
+		"Tag the images that the target needs. A rule that pushes also copies pinned images."}
+	pushesToHarbor = &topic{Action,
+		"These replication rules push to another Harbor, where Pontoon can neither create projects nor delete tags.",
+		"Create each new project there before its first push. Remove 'delete: true', and use that Harbor's retention instead."}
 	needsCatalog = &topic{Action,
 		"These replication rules pull by pattern, which needs /v2/_catalog. Docker Hub denies it, and Harbor serves it only to admins.",
 		"Test each with `pontoon replication run`. If it fails, list the repositories in Harbor's filter, as in vendor/{db,web}."}
