@@ -70,6 +70,7 @@ func (t *txn) finish(pushed string) (err error) {
 	if err := t.checkAdmission(); err != nil {
 		return err
 	}
+	reports{&t.change}.announceAdded()
 	t.runCleanup()
 	before, q := &rows{src: kvSource{t.buf.base}, decoder: t.decoder}, quotas{&t.contents}
 	q.meterWrites(before)

@@ -62,6 +62,8 @@ type commandState struct {
 	adoptedFrom string
 	// deletedUntagged is the manifest that a user is deleting, if it has no tag.
 	deletedUntagged Digest
+	// added are the manifests that are new in their repositories.
+	added []ImageRef
 	// moves are the tag moves to which admission rules apply.
 	moves []tagMove
 	// policy caches the admission policy of policyRepository.

@@ -195,6 +195,7 @@ func (t *txn) writeManifest(
 	if old == nil {
 		t.retainBody(m.digest, c)
 		t.recordSighting(repository, m.digest)
+		t.added = append(t.added, ImageRef{Repository: repository, Digest: m.digest})
 		t.count(repository, counterDelta{manifests: 1})
 		pushed := &metav1.Event{Action: metav1.Action_ACTION_PUSH_MANIFEST, Repository: repository, After: m.digest.Bytes()}
 		t.event(t.withManifest(row, pushed))

@@ -224,3 +224,32 @@ func TestARulingNamesThePackagesThatWereNotChecked(t *testing.T) {
 		t.Errorf("got %v, %s", r.Standing, r)
 	}
 }
+
+func TestFormerReportsDenyCopiesWhileTheNewScannerFails(t *testing.T) {
+	c := newAdmissionFixture(t, "")
+	good, bad := c.scan(c.image("good")), c.scan(c.image("bad"), vulnerability("CVE-1", "high", "2"))
+	c.must(c.text(`set_scanners {scanners {name: "new" trouble: "refused"}}`))
+	c.must(c.promote(bad, "a/copy"))
+	c.policy(cleanProdPulls)
+	if pull, err := c.view().JudgePull("a/copy", "prod", bad, c.wall); err != nil || pull.Refusal == nil {
+		t.Errorf("the copy can be pulled: %v", err)
+	}
+	c.expect(c.move(bad), "denied", "CVE-1")
+	c.expect(c.promote(bad, "a/other"), "denied", "CVE-1")
+	c.must(c.move(good))
+	c.must(c.text(`put_report {repository: %q digest: %s scanner: "new" report {outcome: SCAN_OUTCOME_DONE}}`, app, quoted(bad.Bytes())))
+	c.must(c.move(bad))
+}
+
+func TestAPullWaitsForAScanThatFailedElsewhere(t *testing.T) {
+	c := newAdmissionFixture(t, "")
+	d := c.outcome(c.image("one"), metav1.ScanOutcome_SCAN_OUTCOME_FAILED)
+	c.must(c.promote(d, "a/copy"))
+	c.policy(failClosed)
+	for _, want := range []string{"pending", "denied"} {
+		pull, err := c.view().JudgePull("a/copy", "prod", d, c.wall)
+		c.must(err)
+		c.expect(pull.Refusal, want)
+		c.outcome(d, metav1.ScanOutcome_SCAN_OUTCOME_FAILED)
+	}
+}

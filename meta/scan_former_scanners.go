@@ -34,27 +34,41 @@ func (r *rows) eachFormerScanners(after uint64, fn func(key, value []byte) bool)
 	r.scanRange(indexKey(nil, rangeScanners, 0), indexKey(nil, rangeScanners, ^after), fn)
 }
 
-// withFormerScanners replaces the missing results of a platform with those of the last scanners that had all reported on it, and
-// collects their violations. A change of the configuration therefore neither stops nor allows a pull. Tag moves wait for the new scanners.
+// withFormerScanners collects the violations that the last scanners reported for a platform, while a current scanner has no report. For
+// the pull of an image that predates the change, their results also replace the missing ones. A change of the configuration therefore
+// neither stops nor allows a pull. Tag moves and later copies still need the new scanners.
 func (sc *scanCheck) withFormerScanners(platform Digest, results []scanResult) []scanResult {
-	if sc.moving || sc.system.GetVersion() < version12 || scanStateOf(results) != scanMissing || !sc.nature(platform).runnable() {
+	if sc.system.GetVersion() < version12 || scanStateOf(results) != scanMissing || !sc.nature(platform).runnable() {
 		return results
 	}
-	for _, s := range sc.formerScanners(platform) {
-		results = slices.DeleteFunc(results, func(r scanResult) bool { return sc.lacksScan(platform, r.scanner) })
-		if !slices.ContainsFunc(results, func(r scanResult) bool { return r.scanner.GetName() == s.GetName() }) {
-			report := sc.effectiveReport(platform, s.GetName())
-			sc.checkReport(s, platform, report)
-			sc.truncated = sc.truncated || sc.mayOmit(report)
+	isMissing := func(r scanResult) bool { return sc.lacksScan(platform, r.scanner) }
+	var former []*metav1.Scanner
+	if !sc.moving {
+		former = sc.formerScanners(platform, sc.manifest(sc.repository, platform).GetPushed().GetIndex())
+	}
+	replaces := len(former) > 0
+	if replaces {
+		results = slices.DeleteFunc(results, isMissing)
+	} else if slices.ContainsFunc(results, isMissing) {
+		former = sc.formerScanners(platform, 0)
+	}
+	for _, s := range former {
+		if slices.ContainsFunc(results, func(r scanResult) bool { return r.scanner.GetName() == s.GetName() }) {
+			continue
+		}
+		report := sc.effectiveReport(platform, s.GetName())
+		sc.checkReport(s, platform, report)
+		sc.truncated = sc.truncated || sc.mayOmit(report)
+		if replaces {
 			results = append(results, sc.resultOf(s, platform, report))
 		}
 	}
 	return results
 }
 
-// formerScanners returns the last scanners that the repository has had since the push of a platform, and that have all scanned it.
-func (sc *scanCheck) formerScanners(platform Digest) (found []*metav1.Scanner) {
-	sc.eachFormerScanners(sc.manifest(sc.repository, platform).GetPushed().GetIndex(), func(key, value []byte) bool {
+// formerScanners returns the last scanners that the repository has had since a log index, and that have all scanned a platform.
+func (sc *scanCheck) formerScanners(platform Digest, since uint64) (found []*metav1.Scanner) {
+	sc.eachFormerScanners(since, func(key, value []byte) bool {
 		row := &metav1.Scanners{}
 		sc.decode(key, value, row)
 		all := slices.DeleteFunc(row.GetScanners(), func(s *metav1.Scanner) bool { return !appliesTo(s.GetRepositories(), sc.ruleName()) })

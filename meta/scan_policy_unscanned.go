@@ -80,6 +80,9 @@ func (sc *scanCheck) addGaps(gaps *scanGaps, platform Digest, results []scanResu
 		}
 	}
 	for _, r := range results {
+		if sc.pulling && sc.system.GetVersion() >= version12 && sc.failedElsewhere(sc.repository, platform, r.report) {
+			r.report = nil
+		}
 		switch name := r.scanner.GetName(); {
 		case isUnscannable(r.report), r.report.GetScanned() != nil:
 		case hasFailed(r.report):
@@ -96,6 +99,13 @@ func (sc *scanCheck) addGaps(gaps *scanGaps, platform Digest, results []scanResu
 			sc.requestScan(gaps, r.scanner, platform)
 		}
 	}
+}
+
+// failedElsewhere reports whether a manifest has only a scan that failed before the manifest arrived in a repository. The cause, such as
+// a full quota, may not apply to this repository.
+func (r *rows) failedElsewhere(repository string, d Digest, report *metav1.Report) bool {
+	return hasFailed(report) && report.GetScanned() == nil &&
+		r.manifest(repository, d).GetPushed().GetIndex() > report.GetTried().GetIndex()
 }
 
 // requestScan adds a request to scan the platform.

@@ -134,7 +134,8 @@ func (r *rows) awaitsScan(repository string, d Digest) bool {
 // wantsScan reports whether a tag move may wait for the first scan of a manifest, or for its rescan.
 func (t *change) wantsScan(repository string, d Digest) bool {
 	awaitsRescan := func(s *metav1.Scanner) bool {
-		return appliesTo(s.GetRepositories(), repository) && t.awaitsRescan(s, d, t.wall)
+		awaitsRetry := s.GetTrouble() == "" && t.failedElsewhere(repository, d, t.report(d, s.GetName()))
+		return appliesTo(s.GetRepositories(), repository) && (awaitsRetry || t.awaitsRescan(s, d, t.wall))
 	}
 	return t.awaitsScan(repository, d) || (t.system.GetVersion() >= version12 && slices.ContainsFunc(t.scanners(), awaitsRescan))
 }
@@ -240,6 +241,29 @@ func (t reports) putReport(c *metav1.PutReport) (*metav1.Result, error) {
 		t.announceCompletion(repositories, d, previous)
 	}
 	return countResult(int64(len(added)), false), nil
+}
+
+// announceAdded writes the events for the known vulnerabilities of the manifests that a command has added. It runs last, because the
+// events of a manifest and its tag must be adjacent. As in announceCompletion, a repository needs a subscribed webhook.
+func (t reports) announceAdded() {
+	if t.tx.system.GetVersion() < version12 || t.tx.restoring || t.tx.adoptedFrom != "" {
+		return
+	}
+	budget := MaxFindings
+	for _, image := range t.tx.added {
+		subscribes := func(w *metav1.Webhook) bool {
+			return slices.Contains(w.GetActions(), ContentAction(metav1.Action_ACTION_NEW_FINDINGS)) &&
+				policy.Covers([]string{w.GetRepositories()}, image.Repository)
+		}
+		for _, s := range t.tx.scanners() {
+			if len(t.tx.report(image.Digest, s.GetName()).GetCounts()) == 0 || !slices.ContainsFunc(t.tx.webhooksUnder(""), subscribes) {
+				continue
+			}
+			found, _, _ := t.tx.findings(image.Digest, s.GetName(), nil, max(budget, maxFindingsListed)) // the error is kept in rows.err
+			budget -= len(found)
+			t.announce(image.Repository, image.Digest, s.GetName(), slices.DeleteFunc(found, (*metav1.Finding).GetVexHonoured))
+		}
+	}
 }
 
 func addNewFinding(added *metav1.NewFindings, f *metav1.Finding) {

@@ -68,3 +68,16 @@ func TestOnlyFirstAndRequestedScansAreReportedAsComplete(t *testing.T) {
 		}
 	})
 }
+
+func TestAScannedImageIsAnnouncedInEachNewRepository(t *testing.T) {
+	withHarness(t, func(w *harness) {
+		w.do(`set_scanners {scanners {name: "s"}}`)
+		w.create("b/alerts", "", "finding", "manifest.push", "tag.push")
+		w.push("a/x", "v1")
+		w.do(`put_report {repository: "a/x" digest: "\x01%32s" scanner: "s" report {outcome: 1} add {id: "CVE-1" severity: SEVERITY_HIGH}}`, "v1")
+		w.push("b/x", "v1 v1")
+		w.wantDelivered("alerts", "v1 finding.new v1")
+		w.do(`promote_content {repository: "b/y" from: "a/x" manifests: "\x01%32s"}`, "v1")
+		w.wantDelivered("alerts", "manifest.push finding.new")
+	})
+}

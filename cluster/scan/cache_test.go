@@ -75,3 +75,13 @@ func TestAFailureInOneProjectDoesNotDelayTheScanInAnother(t *testing.T) {
 		w.wantReport(d, "DONE CVE-1")
 	})
 }
+
+func TestAFailedFetchDoesNotFailTheScanOfAnExistingCopy(t *testing.T) {
+	withHarness(t, func(w *harness) {
+		up, d := w.cache("v")
+		up.down.Store(true)
+		w.image("team/app", "v")
+		w.wantScans(soon, "v")
+		w.wantReport(d, "DONE CVE-1")
+	})
+}

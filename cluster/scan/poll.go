@@ -64,7 +64,8 @@ func (t *term) queueWanted(v *meta.View) error {
 			if err != nil {
 				return err
 			}
-			isMissing := report.GetOutcome() == metav1.ScanOutcome_SCAN_OUTCOME_UNSPECIFIED
+			failedEarlier := report.GetOutcome() == outcomeFailed && report.GetTried().GetIndex() < w.GetAsked().GetIndex()
+			isMissing := failedEarlier || report.GetOutcome() == metav1.ScanOutcome_SCAN_OUTCOME_UNSPECIFIED
 			if p.covers(item.repository) && (isMissing || v.AwaitsRescan(item.digest, p.Name, time.Now().UnixNano())) {
 				p.queue.Add(item, priorityWanted) // if the queue is full, the next poll adds it
 			}

@@ -198,7 +198,7 @@ func (p *pipeline) buildReport(ctx context.Context, m image, h *scannerHealth) (
 	case err != nil:
 		r.Trouble = err.Error()
 	case m.cached:
-		r.Trouble = p.fetchLayers(ctx, m)
+		m, r.Trouble = p.fetchLayersAnywhere(ctx, m)
 	case m.missingBlob != "":
 		r.Trouble = fmt.Sprintf("layer %s is not in %s", m.missingBlob, m.repository)
 	}
@@ -228,6 +228,28 @@ func (p *pipeline) buildReport(ctx context.Context, m image, h *scannerHealth) (
 		p.reportedDatabase.Store(r.GetDatabaseTime())
 	}
 	return r, found
+}
+
+// fetchLayersAnywhere calls fetchLayers. If that fails, it returns the image in another repository that has or can fetch the layers,
+// because a failed report would also deny pulls and delay the scan there.
+func (p *pipeline) fetchLayersAnywhere(ctx context.Context, m image) (source image, reason string) {
+	othersCtx, cancel := context.WithTimeout(ctx, p.Timeout)
+	defer cancel()
+	reason = p.fetchLayers(ctx, m)
+	if reason == "" {
+		return m, ""
+	}
+	_, repositories, _ := p.repositoriesWith(ctx, m.workItem) // after an error, the failed scan is retried
+	for _, repository := range repositories {
+		other, err := p.read(ctx, workItem{repository, m.digest})
+		if err != nil || repository == m.repository || !p.covers(repository) {
+			continue
+		}
+		if other.missingBlob == "" || (other.cached && p.fetchLayers(othersCtx, other) == "") {
+			return other, ""
+		}
+	}
+	return m, reason
 }
 
 // fetchLayers completes an image in a pull-through cache, and returns the reason if it cannot. The reason names no proxy, project or
