@@ -86,7 +86,8 @@ func (c *sender) planResend(v *meta.View, e *delivery) error {
 	}
 	e.deadLetter, e.notice = all[i], all[i].GetNotice()
 	old := e.notice.GetEvent()
-	tag, err := v.Tag(old.GetRepository(), old.GetTag())
+	repository := v.Access().Resolve(old.GetRepository())
+	tag, err := v.Tag(repository, old.GetTag())
 	switch {
 	case old.GetTag() == "", meta.KindOf(err) == metav1.Kind_KIND_UNKNOWN:
 		return nil
@@ -95,7 +96,7 @@ func (c *sender) planResend(v *meta.View, e *delivery) error {
 	case e.catchUp == nil && tag.GetRevision() > e.cursor.Index: // the event of that tag update has yet to be delivered
 		return nil
 	}
-	e.followUp, err = e.catchUpNotice(v, old.GetRepository(), meta.TagItem{Name: old.GetTag(), Tag: tag}, old.GetAfter())
+	e.followUp, err = e.catchUpNotice(v, repository, meta.TagItem{Name: old.GetTag(), Tag: tag}, old.GetAfter())
 	if e.followUp != nil {
 		e.followUp.Id += "-" + e.notice.GetId() // otherwise the receiver might drop it as a duplicate
 		e.followUpMessage = c.n.message(v, e.hook, e.followUp)

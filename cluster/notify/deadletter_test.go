@@ -109,3 +109,21 @@ func TestResentEventBecomesLastDeliveryAndProbe(t *testing.T) {
 		w.wantDigest("v0", "B")
 	})
 }
+
+func TestResentEventIsFollowedByCurrentDigestAfterARename(t *testing.T) {
+	inOutage(t, func(w *harness) {
+		w.rejectPrefix("v", 400)
+		w.move("v", "A")
+		time.Sleep(5 * time.Minute)
+		w.respondWith(nil)
+		w.move("v", "B")
+		w.do(`start_rename {from: "a/x" repository: "a/y"}`)
+		for range 3 {
+			w.do(`continue_rename {from: "a/x" repository: "a/y" limit: 300}`)
+		}
+		w.wantDelivered("r", "v repository.rename")
+		w.do(`resend_notices {name: "a/r"}`)
+		w.wantDelivered("r", "v(again) v(now)")
+		w.wantDigest("v", "B")
+	})
+}

@@ -147,12 +147,12 @@ func isNewImage(e *metav1.Event) bool {
 	return !isAttachment(e) && (meta.EventCause(e) != meta.CauseRestore || len(e.GetBefore()) > 0)
 }
 
-// isAttachment reports whether an event's tag holds the signatures, attestations, SBOM or referrers of another manifest.
-// Some builds give an image a tag without a suffix, such as sha256-<hex>, but a list of referrers is always an OCI index.
+// isAttachment reports whether an event's tag holds the signatures, attestations, SBOM or referrers of another manifest, or is the
+// self tag that `cosign copy` adds. Some builds give an image another sha256-<hex> tag, but a list of referrers is always an OCI index.
 func isAttachment(e *metav1.Event) bool {
 	subject := meta.SubjectOfTag(strings.Replace(e.GetTag(), "sha512-", "sha256-", 1)) // longer digests are cut to 64 digits
-	return subject != "" && subject != meta.Digest(e.GetAfter()) &&
-		(strings.Contains(e.GetTag(), ".") || e.GetMediaType() == v1.MediaTypeImageIndex)
+	return subject != "" &&
+		(subject == meta.Digest(e.GetAfter()) || strings.Contains(e.GetTag(), ".") || e.GetMediaType() == v1.MediaTypeImageIndex)
 }
 
 func testNotice() *metav1.Notice {

@@ -74,6 +74,7 @@ func TestOnlyNewImagesAreAnnounced(t *testing.T) {
 		w.wantInRequestTo("all", `"cause":"restore"`, true)
 		w.wantInRequestTo("all", "pontoon.image.push", false)
 
+		w.do(put, "copied", "m", fmt.Sprintf("sha256-%x", fmt.Sprintf("%32s", "copied")))
 		w.do(put, "image", "m", stem)   // an ordinary image
 		w.do(restore, life, "v2", "v1") // a rollback
 		w.wantDelivered("deploy", stem+" v2")
