@@ -99,7 +99,7 @@ func (s Seen) Course(g Guard, c *metav1.AdoptTag) (TagCourse, error) {
 func tagConflict(c *metav1.AdoptTag, seen *metav1.SeenTag, local *metav1.Tag) error {
 	if importActionFor(c, seen, local) != TagKept {
 		return Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_TAG,
-			"the tag or its image was deleted here. To import it, run `pontoon import in-place` with --reimport-deleted")
+			"the tag or its image was deleted here. To import it, choose to reimport deleted content")
 	}
 	return Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_TAG,
 		"the tag was written here and keeps %s; in the old registry it is %s. To import it, delete the tag here first",

@@ -108,12 +108,7 @@ func (r *repository) detectSwitch(v *meta.View) error {
 // importChanges writes the new manifests and then the tags (ADOPT-4).
 func (r *repository) importChanges(ctx context.Context) error {
 	if r.switched && slices.ContainsFunc(slices.Collect(maps.Values(r.manifests)), r.deleted.MayOmit) {
-		command := fmt.Sprintf("`pontoon import in-place %s --reimport-deleted --repositories %s`", r.req.GetStore(), r.name)
-		if r.harbor != nil {
-			command = fmt.Sprintf("`pontoon import in-place %s --harbor %s --reimport-deleted --repositories %s`",
-				r.req.GetStore(), r.req.GetHarbor(), r.name)
-		}
-		return r.reportSkip("", skipf(noteKept, "it may have been deleted here before the upgrade; to import it, run %s", command), nil)
+		return r.reportDeletedHere("", "it may have been deleted here before the upgrade")
 	}
 	if r.harbor == nil && len(r.tags) == 0 && len(r.manifests) > 0 {
 		r.report.tagless.Add(1)
@@ -145,6 +140,16 @@ func (r *repository) importChanges(ctx context.Context) error {
 	return nil
 }
 
+// reportDeletedHere reports an item that is skipped because of a deletion here, with the command that imports it.
+func (r *repository) reportDeletedHere(reference, reason string) error {
+	command := fmt.Sprintf("`pontoon import in-place %s --reimport-deleted --repositories %s`", r.req.GetStore(), r.name)
+	if r.harbor != nil {
+		command = fmt.Sprintf("`pontoon import in-place %s --harbor %s --reimport-deleted --repositories %s`",
+			r.req.GetStore(), r.req.GetHarbor(), r.name)
+	}
+	return r.reportSkip(reference, skipf(noteKept, "%s; to import it, run %s", reason, command), nil)
+}
+
 // newManifests returns the manifests that no pass has seen, and that were not deleted here (ADOPT-5).
 func (r *repository) newManifests(ctx context.Context) ([]meta.Digest, error) {
 	all := slices.Collect(maps.Keys(r.manifests))
@@ -166,7 +171,7 @@ func (r *repository) newManifests(ctx context.Context) ([]meta.Digest, error) {
 		return at == 0, err
 	})
 	for _, d := range slices.Sorted(maps.Keys(mayBeNewer)) {
-		err = cmp.Or(err, r.reportSkip(d.String(), skipf(noteKept, "it was deleted here; to import it, add --reimport-deleted"), nil))
+		err = cmp.Or(err, r.reportDeletedHere(d.String(), "it was deleted here"))
 	}
 	return all, err
 }

@@ -69,7 +69,7 @@ func TestPassRevivesNothingIfTheOldClockIsAhead(t *testing.T) {
 	s.date = time.Now().Add(time.Hour)
 	leak := s.push(app, "leak", s.image(app, "leak", "secret"))
 	s.do(`delete_manifest {repository: %q digest: %+q for_ever: true}`, app, digestOfText(leak).Bytes())
-	s.pass("", "kept_tags: 1", "kept "+app+" leak|--reimport-deleted", manifestNote(noteKept, leak, ""))
+	s.pass("", "kept_tags: 1", "kept "+app+" leak|deleted here", manifestNote(noteKept, leak, ""))
 	if s.manifest(leak) != nil {
 		t.Error("the deleted image was imported")
 	}
