@@ -132,6 +132,10 @@ func (r policyReview) ineffectiveWarnings(project string, p *metav1.Protection) 
 	if len(p.GetExceptTags()) > 0 && r.protectsNoTag(p) {
 		out = append(out, noTagWarning+": "+project+"/"+p.GetName())
 	}
+	if project == meta.ProjectOf("") && len(p.GetTags()) > 0 {
+		out = append(out, "the project's protections apply to library/**, but not to repositories whose names have no slash: "+
+			"protect those by name in the access rules")
+	}
 	return out
 }
 

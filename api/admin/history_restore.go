@@ -38,6 +38,8 @@ type restoreCall struct {
 	// lastName is the name of the last deleted repository that was selected as a whole.
 	lastName string
 	warnings []string
+	// pulls has the moved tags, by the result of a pull after the restore.
+	pulls [len(pullResults)]exampleList
 }
 
 func (h historyService) Restore(ctx context.Context, req *adminv1.RestoreRequest, to *connect.ServerStream[adminv1.RestoreResponse]) error {
@@ -54,7 +56,9 @@ func (h historyService) Restore(ctx context.Context, req *adminv1.RestoreRequest
 			return err
 		}
 	}
-	switch err := r.restoreAll(ctx); {
+	err := r.restoreAll(ctx)
+	r.warnings = append(r.warnings, r.pullWarnings()...)
+	switch {
 	case err != nil:
 		return err
 	case !r.found:
@@ -348,6 +352,7 @@ func (l *lifeRestore) addValue(ctx context.Context, v callerView, value meta.Val
 		}
 		_, c.err = v.try(ctx, c.steps...)
 	}
+	l.checkPull(ctx, v, c, meta.Image{Repository: l.Repository, Tag: value.Tag, Digest: d})
 }
 
 // warnIfOmitted adds a warning if a tag stays deleted with its repository, because it was pushed after the requested point.

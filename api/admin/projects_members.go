@@ -91,11 +91,31 @@ func (s projectService) changeMember(ctx context.Context, c *metav1.SetProjectMe
 		}
 		lost, err := departure{v, s.logins(), c.GetSubject(), name, after.Access(), nil}.demotionWarnings()
 		holders, holdersErr := v.secretHolderWarnings(name, c.GetSubject())
-		warnings = slices.Concat(lost, holders, known.memberWarnings(v.rules(), c.GetSubject()), s.exposureWarnings(v, name))
+		warnings = slices.Concat(v.keptPermissionWarnings(known, rules, c), lost, holders,
+			known.memberWarnings(v.rules(), c.GetSubject()), s.exposureWarnings(v, name))
 		return cmp.Or(err, holdersErr)
 	}
 	err = s.changeProject(ctx, change)
 	return warnings, err
+}
+
+// keptPermissionWarnings reports the rules that still grant a permission that a member's change of role takes away.
+func (v callerView) keptPermissionWarnings(known accounts, after *policy.Rules, c *metav1.SetProjectMember) []string {
+	members := v.rules().Project(c.GetProject()).GetMembers()
+	i := slices.IndexFunc(members, func(m *metav1.ProjectMember) bool { return m.GetSubject() == c.GetSubject() })
+	if i < 0 {
+		return nil
+	}
+	rights := after.For(v.simulateLogin(known, c.GetSubject()), nil)
+	granting := namesOf(slices.Collect(rights.Rules(policy.ProjectPattern(c.GetProject()))), func(rule *metav1.Rule) bool {
+		return slices.ContainsFunc(checkableVerbs, func(verb policy.Verb) bool {
+			return policy.RoleHas(members[i].GetRole(), verb) && !policy.RoleHas(c.GetRole(), verb) && policy.RoleHas(rule.GetRole(), verb)
+		})
+	})
+	if len(granting) == 0 {
+		return nil
+	}
+	return []string{c.GetSubject() + " still has permissions of the former role through these rules: " + joinFirst(distinct(granting))}
 }
 
 // ownRobot returns robot:PROJECT/NAME for the principal robot:NAME if the project has that robot, and otherwise the principal.

@@ -64,7 +64,7 @@ func (s verdictService) SetExemption(ctx context.Context, req *adminv1.SetExempt
 	err := s.prepareException(ctx, c, row.GetRepositories(), e.GetDigest(), &row.Digest, func(v callerView) {
 		stored := proto.CloneOf(row)
 		stored.ByRegistryAdmin = v.rights.Allows(policy.Administer, policy.Everything)
-		out.Exemption, out.Warnings = exemptionOf(v.View, stored), v.otherPackageWarnings(row)
+		out.Exemption, out.Warnings = exemptionOf(v.View, stored), v.exemptionWarnings(row)
 	})
 	switch {
 	case err != nil:
