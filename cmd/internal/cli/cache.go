@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"github.com/pontoon-registry/pontoon/api/words"
 	"github.com/pontoon-registry/pontoon/cmd/internal/objectfile"
 	"github.com/pontoon-registry/pontoon/cmd/verb"
 	"github.com/pontoon-registry/pontoon/meta/units"
@@ -121,11 +122,8 @@ func newCacheDelete(a *app) *cobra.Command {
 				return err
 			}
 			rest := "its cached images are still served, but are no longer refreshed or evicted"
-			if !slices.Contains(proxy.GetAllow(), "**") {
-				rest += "; pulls of cached repositories that --allow no longer matches are newly allowed"
-			}
-			if proxy.GetMinAge().AsDuration() > 0 {
-				rest += "; images below the minimum age become pullable by digest"
+			for _, warning := range words.CacheRemovalWarnings(proxy) {
+				rest += "; " + warning
 			}
 			preview := func(w io.Writer) {
 				a.writeProxies(w, proxy)

@@ -95,7 +95,7 @@ func TestAnOutdatedScanIsReportedAndExplainRequestsItsRescan(t *testing.T) {
 			Report: &metav1.Report{Outcome: metav1.ScanOutcome_SCAN_OUTCOME_DONE, DatabaseTime: 1},
 		}}})
 		w.wantVulnerability("search CVE-1", "images whose scan is outdated")
-		w.wantOutput("explain team/app:v1", "none, in an outdated scan")
+		w.wantOutput("explain team/app:v1", "none found, in an outdated scan")
 		req := &adminv1.ExplainVerdictRequest{Repository: "team/app", Reference: "v1", Tag: "prod-1"}
 		res, err := adminv1connect.NewVerdictServiceClient(w.client(), remotetest.URL).ExplainVerdict(w.t.Context(), req)
 		w.must(err)

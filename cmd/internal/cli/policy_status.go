@@ -112,7 +112,7 @@ func formatSigners(t *adminv1.TagVerdict) string {
 	return t.GetSigned()
 }
 
-// formatVulnerabilities formats the number of vulnerabilities by severity. It returns a plain "none" only if all
+// formatVulnerabilities formats the number of vulnerabilities by severity. It returns a plain "none found" only if all
 // platforms were scanned.
 func formatVulnerabilities(t *adminv1.TagVerdict) string {
 	var counts []string
@@ -121,7 +121,7 @@ func formatVulnerabilities(t *adminv1.TagVerdict) string {
 			counts = append(counts, fmt.Sprint(n, " ", meta.SeverityName(s)))
 		}
 	}
-	switch text := cmp.Or(strings.Join(counts, ", "), "none"); {
+	switch text := cmp.Or(strings.Join(counts, ", "), "none found"); {
 	case t.GetScanned() == 0 && len(counts) > 0:
 		return text + ", not fully scanned"
 	case t.GetScanned() == 0:

@@ -116,7 +116,7 @@ func (rig *policyRig) pushAllStatuses() map[string]meta.Digest {
 func TestPolicyStatusListsEachTag(t *testing.T) {
 	withPolicyRig(t, func(w *policyRig) {
 		w.pushAllStatuses()
-		w.wantOutput("list", "|by release|1 low|met\n", "|unsigned|none|signed unmet\n", "|untrusted|not scanned|signed unmet, sound pending", "|expired|", "|revoked|",
+		w.wantOutput("list", "|by release|1 low|met\n", "|unsigned|none found|signed unmet\n", "|untrusted|not scanned|signed unmet, sound pending", "|expired|", "|revoked|",
 			"|by release|1 critical, 1 low|sound unmet\n", "|pending|not scanned|signed pending, sound pending", "!.sig")
 		w.wantOutput("list --unsigned", "prod-bare", "prod-wrong", "prod-revoked", "!prod-good", "!prod-holed")
 		w.wantOutput("list --failing", "prod-bare", "prod-holed", "!prod-good", "!prod-new")

@@ -11,6 +11,7 @@ import (
 
 	"github.com/pontoon-registry/pontoon/cmd/config"
 	"github.com/pontoon-registry/pontoon/cmd/verb"
+	"github.com/pontoon-registry/pontoon/meta"
 	"github.com/pontoon-registry/pontoon/meta/units"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
@@ -69,6 +70,18 @@ func writeDeletedTag(w io.Writer, action, repository string, res *adminv1.Remove
 	if by := res.GetPinnedBy(); len(by) > 0 {
 		_, _ = fmt.Fprintf(w, "the tag can be recreated only with the same content, because it is protected by %s\n",
 			strings.Join(by, ", "))
+	}
+	warnOfDeletedAttachment(w, repository, "", res.GetTag().GetName())
+}
+
+// warnOfDeletedAttachment prints a warning if a subject or a fallback tag attaches the deleted content to an image.
+func warnOfDeletedAttachment(w io.Writer, repository, subject string, tags ...string) {
+	for _, tag := range tags {
+		subject = cmp.Or(subject, meta.SubjectOfTag(tag).String())
+	}
+	if subject != "" {
+		verb.Warn(w, []string{"this is a signature or another attachment of an image. If a policy requires it, pulls of that image " +
+			"can be denied after the deletion: see `pontoon policy explain " + repository + "@" + subject + "`"})
 	}
 }
 

@@ -86,7 +86,7 @@ func imageSize(o *adminv1.Outline) string {
 	return units.Bytes(o.GetSize())
 }
 
-// vulnerabilityCounts formats the number of vulnerabilities by severity. It returns "none" only if all platforms were
+// vulnerabilityCounts formats the number of vulnerabilities by severity. It returns "none found" only if all platforms were
 // scanned.
 func vulnerabilityCounts(v *adminv1.TagVerdict) string {
 	var words []string
@@ -98,7 +98,7 @@ func vulnerabilityCounts(v *adminv1.TagVerdict) string {
 	if v.GetScanned() < v.GetPlatforms() {
 		words = append(words, fmt.Sprintf("%d of %d scanned", v.GetScanned(), v.GetPlatforms()))
 	} else if len(words) == 0 && v.GetScanned() > 0 {
-		return "none"
+		return "none found"
 	}
 	return verb.Cell(words...)
 }
