@@ -1,6 +1,7 @@
 package console
 
 import (
+	"cmp"
 	"context"
 	"net/http"
 	"net/url"
@@ -10,6 +11,7 @@ import (
 	"connectrpc.com/connect"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/pontoon-registry/pontoon/meta"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 )
 
@@ -69,6 +71,9 @@ func (c content) PageURL(path string, more ...string) string {
 	return link(path, append([]string{"repository", c.Repository, "tag", c.Tag, "digest", c.Digest, "list", c.List}, more...)...)
 }
 
+// SubjectOfTag exposes meta.SubjectOfTag to the templates.
+func (content) SubjectOfTag(tag string) string { return meta.SubjectOfTag(tag).String() }
+
 // deletion is the preview or the result of a deletion.
 type deletion struct {
 	content
@@ -88,6 +93,16 @@ type deletion struct {
 // NeedsTypedName reports whether the visitor must confirm by typing the repository name: for a permanent deletion or a whole
 // repository.
 func (d *deletion) NeedsTypedName() bool { return d.Permanent || d.RepositoryResult != nil }
+
+// Subject returns the digest of the image that loses a signature or another attachment, or "".
+func (d *deletion) Subject() string {
+	manifest := d.ImageResult.GetManifest()
+	subject := cmp.Or(d.SubjectOfTag(d.Tag), manifest.GetSubject())
+	for _, tag := range manifest.GetTags() {
+		subject = cmp.Or(subject, d.SubjectOfTag(tag))
+	}
+	return subject
+}
 
 // HasPlatforms reports whether the image is an index.
 func (d *deletion) HasPlatforms() bool {

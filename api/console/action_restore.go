@@ -28,6 +28,8 @@ type restorePage struct {
 	Truncated       bool
 	// NameReused is true if the values come from a deleted repository whose name was reused.
 	NameReused bool
+	// Warning is the API's warning, for example that a policy denies pulls of the restored image.
+	Warning string
 	// Restored, Unchanged and Rejected count the values that are restored, already in place, and rejected.
 	Restored, Unchanged, Rejected int64
 	NothingToRestore              *problem
@@ -78,7 +80,7 @@ func (p *restorePage) request(preview bool) *adminv1.RestoreRequest {
 // restore calls the API and counts the results. A preview stops when the page is full.
 func (c *Console) restore(v *visit, p *restorePage, preview bool) error {
 	return invokeStream(v, c.api.History.Restore, p.request(preview), func(m *adminv1.RestoreResponse) bool {
-		p.Index = m.GetIndex()
+		p.Index, p.Warning = m.GetIndex(), m.GetWarning()
 		for _, r := range m.GetRestored() {
 			p.NameReused = p.NameReused || r.GetValue().GetNameReused()
 			switch {

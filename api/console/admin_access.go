@@ -282,6 +282,7 @@ func (c *Console) accessCheck(v *visit, _ place) (*page, error) {
 			{"audit.rule", code(res.GetRule())},
 			{"admin.groups", stacked(groups)},
 		},
+		when(res.GetAllowed(), note(info, tr("admin.check.limits"))),
 		warnings(res.GetWarnings()),
 	}})
 	return p, err

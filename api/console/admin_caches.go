@@ -8,6 +8,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"github.com/pontoon-registry/pontoon/api/words"
 	"github.com/pontoon-registry/pontoon/meta/policy"
 	"github.com/pontoon-registry/pontoon/meta/units"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
@@ -206,5 +207,5 @@ func (c *Console) cacheRemoval(v *visit, at place) (*page, error) {
 			}
 			return v.done(at.URL, "admin.removed", name)
 		},
-	}, paragraph(tr("cache.remove.text"))).about(cacheKind, name), nil
+	}, paragraph(tr("cache.remove.text")), warnings(words.CacheRemovalWarnings(old))).about(cacheKind, name), nil
 }

@@ -52,7 +52,7 @@ func (c *Console) auditLog(v *visit, at place) (*page, error) {
 		formField{Name: "period", Key: "audit.period", Kind: selectField, Choices: auditPeriods, ChoiceKey: "act.span."},
 		formField{Name: "until", Key: "audit.until", Kind: dateField},
 	)}}
-	query, err := auditQuery(v, at)
+	query, err := c.auditQuery(v, at)
 	if err != nil {
 		p.Body = append(p.Body, v.problem(err))
 		return p, nil
@@ -105,17 +105,30 @@ func (v *visit) auditCells(r *auditv1.Record) []element {
 	}
 }
 
+// auditedRepositories converts the repository filter to a pattern. In a project, a name may be given with or without the project.
+func (c *Console) auditedRepositories(v *visit, at place) string {
+	name := v.query("repository")
+	switch {
+	case at.Project == nil && c.meansProject(v, name):
+		return name + "/**"
+	case at.Project == nil:
+		return name
+	case at.HasBareNames() && name != "" && !strings.ContainsAny(name, "/*") && c.verbsOn(v, name).Has("review"):
+		if _, err := invoke(v, c.api.Repository.ListTags, &adminv1.ListTagsRequest{Repository: name, PageSize: 1}); err == nil {
+			return name
+		}
+	}
+	return at.Name() + "/" + cmp.Or(strings.TrimPrefix(name, at.Name()+"/"), "**")
+}
+
 // auditQuery converts the filters to a request.
-func auditQuery(v *visit, at place) (*adminv1.SearchAuditRequest, error) {
+func (c *Console) auditQuery(v *visit, at place) (*adminv1.SearchAuditRequest, error) {
 	q := &adminv1.SearchAuditRequest{
 		User:       v.query("user"),
-		Repository: v.query("repository"),
+		Repository: c.auditedRepositories(v, at),
 		Tag:        v.query("tag"),
 		Action:     words.RecordedAction(v.query("action")),
 		Outcome:    v.query("outcome"),
-	}
-	if at.Project != nil { // a name may be given with or without the project
-		q.Repository = at.Name() + "/" + cmp.Or(strings.TrimPrefix(q.Repository, at.Name()+"/"), "**")
 	}
 	period := cmp.Or(v.query("period"), auditPeriods[0])
 	length, _ := units.ParseDuration(period)

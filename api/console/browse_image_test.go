@@ -154,7 +154,7 @@ func TestNoVulnerabilitiesIsShownOnlyAfterCompleteScan(t *testing.T) {
 	s.get(shopApp.ImageURL("v1")).has("1 of 2 platforms scanned")
 	s.scanned("shop/app", arm)
 	for _, page := range []string{shopApp.URL(), shopApp.ImageURL("v1"), shopApp.SecurityURL("v1")} {
-		s.get(page).has("No vulnerabilities")
+		s.get(page).has("No vulnerabilities found")
 	}
 }
 

@@ -26,10 +26,10 @@ func TestLinksLeadFromTheStartToAnImage(t *testing.T) {
 
 	p := s.get("/ui/")
 	p.lists("library", "shop")
-	s.click(p, "library").has("alpine", "do not include them")
+	s.click(p, "library").has("alpine", "cover only library/**")
 	p = s.click(p, "shop")
 	p.lists("shop/history", "shop/web/front")
-	p.lacks("do not include them")
+	p.lacks("cover only library/**")
 	if library := s.get("/ui/projects/library"); p.linkOf("Trash") == "" || library.linkOf("Trash") != "" {
 		t.Error("the trash of a project is to be offered only where its pattern matches something")
 	}

@@ -153,8 +153,8 @@ func (c *Console) project(v *visit) error {
 	return v.render("browse_project", page)
 }
 
-// HasBareNames reports whether this is the project of names without a slash, which At.Pattern does not match.
-func (p projectPage) HasBareNames() bool { return p.GetName() == meta.ProjectOf("") }
+// HasBareNames reports whether this is the project of names without a slash, which Pattern does not match.
+func (at place) HasBareNames() bool { return at.Name() == meta.ProjectOf("") }
 
 // PatternMatchesNothing reports whether At.Pattern is known to match none of the project's repositories, so that forms would have no
 // effect.

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"unicode"
 
 	"github.com/pontoon-registry/pontoon/meta"
 	"github.com/pontoon-registry/pontoon/meta/pkgquery"
@@ -87,7 +88,7 @@ func (b *verdictBadges) LowerSeverityCount() (n int32) {
 	return n
 }
 
-// FullyScanned reports whether every platform has a current scan. Only then may a page state that there are no vulnerabilities.
+// FullyScanned reports whether every platform has a current scan. Only then may a page state that no vulnerabilities were found.
 // An encrypted image does not count, even if it has a report from an earlier release.
 func (b *verdictBadges) FullyScanned() bool {
 	return b.Scanned > 0 && b.Scanned >= b.Platforms && b.Outdated == 0 && !b.Encrypted
@@ -100,6 +101,9 @@ type verdictPage struct {
 	outline  *adminv1.Outline
 	// ScanPending is true while a requested scan of the image has not ended.
 	ScanPending bool
+
+	// SearchError replaces an empty result if the text is not a valid search.
+	SearchError string
 
 	Search     searchBox
 	Severities []choice
@@ -150,6 +154,9 @@ func (c *Console) verdict(v *visit) error {
 	if err != nil {
 		return err
 	}
+	if _, err := meta.SearchedPackages(v.query("q")); err != nil {
+		page.SearchError = err.Error()
+	}
 	all := page.findings(matches)
 	page.Matching, page.Filtered = len(all), v.query("q") != "" || v.query("severity") != ""
 	page.Vulnerabilities, page.Pager = pageOf(v, all)
@@ -163,8 +170,9 @@ func (c *Console) verdict(v *visit) error {
 // for that text finds.
 func (c *Console) findingFilter(v *visit, image imageHead) (func(*adminv1.Vulnerability) bool, error) {
 	text := strings.ToLower(v.query("q"))
+	id := comparableID(text)
 	contains := func(f *adminv1.Vulnerability) bool {
-		return strings.Contains(strings.ToLower(f.GetId()+"\n"+f.GetPackage()), text)
+		return strings.Contains(strings.ToLower(f.GetId()+"\n"+f.GetPackage()), text) || comparableID(f.GetId()) == id
 	}
 	q, err := pkgquery.ParseVulnerability(text)
 	if isPackage := err == nil && q != nil; !isPackage {
@@ -183,6 +191,12 @@ func (c *Console) findingFilter(v *visit, image imageHead) (func(*adminv1.Vulner
 	return func(f *adminv1.Vulnerability) bool {
 		return contains(f) || listed[f.GetPackage()] || q.Matches(pkgquery.Package{Name: f.GetPackage(), Version: f.GetVersion()})
 	}, err
+}
+
+// comparableID removes the title and the separators from a vulnerability's ID, because pasted text often has other hyphens.
+func comparableID(text string) string {
+	id, _, _ := strings.Cut(strings.ToLower(text), ": ")
+	return strings.Join(strings.FieldsFunc(id, func(r rune) bool { return !unicode.IsLetter(r) && !unicode.IsDigit(r) }), "")
 }
 
 // findings returns the matching vulnerabilities, most severe first.

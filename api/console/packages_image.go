@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"slices"
 
+	"github.com/pontoon-registry/pontoon/meta/pkgquery"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 )
 
@@ -43,11 +44,17 @@ func (c *Console) imagePackages(v *visit) error {
 		name := anchor(link(packageSearchPath, "name", p.GetName(), "exact", "on"), plain(p.GetName()))
 		list.add(p.GetName(), []element{group{name, sourcePackage(p)}, code(p.GetVersion()), plain(p.GetLicense()), code(p.GetPurl())})
 	}
+	var result element = list
+	if v.query("q") != "" && len(res.GetPackages()) == 0 {
+		if _, err := pkgquery.Parse(pkgquery.Search{Name: v.query("q")}); err != nil {
+			result = note(warn, english(err.Error()))
+		}
+	}
 	hasPackages := slices.ContainsFunc(res.GetDocuments(), func(d *adminv1.PackageDocument) bool { return d.GetPackages() > 0 })
 	return v.render("packages_image", packagesPage{
 		Head: head, Search: v.search("packages.filter", "repository", "reference"),
 		Indexing: indexingNote(res.GetIndexing(), res.GetProblem()), Documents: documentTable(head, res.GetDocuments()),
-		Packages:  when(hasPackages, list),
+		Packages:  when(hasPackages, result),
 		ExportURL: link(imagePackagesPath+"/export", "repository", head.Repository.Name(), "reference", head.Digest),
 	})
 }

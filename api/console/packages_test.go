@@ -37,6 +37,9 @@ func (unfinishedIndex) List(
 	_ context.Context, v *meta.View, d meta.Digest, req *adminv1.ListPackagesRequest, _ int,
 ) (*adminv1.ListPackagesResponse, error) {
 	res := &adminv1.ListPackagesResponse{Digest: d.String(), Packages: onlyPackage, Indexing: true}
+	if strings.Contains(req.GetSearch(), ",") { // a list of names matches no package
+		res.Packages = nil
+	}
 	res.Documents = []*adminv1.PackageDocument{{Platform: "linux/s390x", Problem: "the platform linux/s390x has no package list"}}
 	row, err := v.Manifest(req.GetRepository(), d)
 	for _, blob := range row.GetBlobs() {
