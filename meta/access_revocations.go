@@ -1,6 +1,7 @@
 package meta
 
 import (
+	"net/netip"
 	"slices"
 
 	"google.golang.org/protobuf/proto"
@@ -58,9 +59,31 @@ func narrowsRobot(old, next *metav1.Robot) bool {
 	if next == nil || next.GetRetired() {
 		return !old.GetRetired()
 	}
-	return narrowsFilter(old.GetFrom(), next.GetFrom()) || slices.ContainsFunc(old.GetTrust(), func(trust *metav1.Trust) bool {
+	return narrowsNetworks(old.GetFrom(), next.GetFrom()) || slices.ContainsFunc(old.GetTrust(), func(trust *metav1.Trust) bool {
 		return !slices.ContainsFunc(next.GetTrust(), func(other *metav1.Trust) bool { return proto.Equal(trust, other) })
 	})
+}
+
+func narrowsNetworks(old, next []string) bool {
+	isDropped := func(network string) bool {
+		inner, _ := netip.ParsePrefix(network) // An invalid prefix overlaps nothing.
+		return !slices.ContainsFunc(next, func(other string) bool {
+			outer, _ := netip.ParsePrefix(other)
+			return other == network || (outer.Overlaps(inner) && outer.Bits() <= inner.Bits())
+		})
+	}
+	return len(next) > 0 && (len(old) == 0 || slices.ContainsFunc(old, isDropped))
+}
+
+// tightensSafeguards reports whether the settings of next deny a login or anonymous access that those of old allow.
+func tightensSafeguards(old, next *metav1.System) bool {
+	before, after := old.GetSettings(), next.GetSettings()
+	if len(before.GetSecurity()) == 0 { // Earlier versions did not record all safeguards.
+		return false
+	}
+	totp := stricterTOTP("none", before.GetRequireTotp())
+	return anonymousLimit(next) > anonymousLimit(old) || stricterTOTP(totp, after.GetRequireTotp()) != totp ||
+		(after.GetLocalDisabled() && !before.GetLocalDisabled())
 }
 
 // narrowsPulls reports whether next may deny a pull that old allows. A renamed rule counts as new.

@@ -18,6 +18,7 @@ func TestOnlyALossOfAccessIsARevocation(t *testing.T) {
 		denying = `set_verdict_policy {revision: %d policy {gates {name: "g" repositories: "a/**" refuse_pulls: true severity: %s}}}`
 		exempt  = `set_exemption {exemption {name: "e" repositories: "a/**" id: "CVE-1" reason: "r" until: %[2]s}}`
 	)
+	const settings = openTermWith + `%[2]s}}`
 	// The change from wide to narrow is a revocation, and the opposite change is not.
 	for _, c := range []struct{ command, wide, narrow string }{
 		{member, `subject: "user:ann" role: "developer"`, `subject: "user:ann"`},
@@ -25,6 +26,11 @@ func TestOnlyALossOfAccessIsARevocation(t *testing.T) {
 		{project, `public: true description: "text"`, `public: false`},
 		{robot, `role: "developer" description: "text"`, `role: "viewer"`},
 		{robot, `role: "viewer"`, `role: "viewer" from: "192.0.2.0/24"`},
+		{robot, `role: "viewer" from: "192.0.0.0/16"`, `role: "viewer" from: "192.0.2.0/24"`},
+		{settings, ``, `forbid_public: true`},
+		{settings, `forbid_anonymous_push: true`, `forbid_public: true`},
+		{settings, `require_totp: "admins"`, `require_totp: "all"`},
+		{settings, ``, `local_disabled: true`},
 		{robot, `role: "developer"`, `role: "developer" tags: "dev-*"`},
 		{rule, `repositories: "b/**"`, `repositories: "b/app"`},
 		{rule, `repositories: "b/**" who: "user:ben"`, `repositories: "b/**"`},
@@ -74,5 +80,32 @@ func TestATimelineKeepsItsFirstRevocation(t *testing.T) {
 	clock, all, err := v.Timelines()
 	if err != nil || len(all) != 1 || all[0].GetFirstRevokedWallTime() == 0 || all[0].GetFirstRevokedWallTime() >= clock.GetRevokedWallTime() {
 		t.Errorf("got %v, %v, %v", clock, all, err)
+	}
+}
+
+const openTermWith = `open_term {term: 99 node_id: "n1" settings {grace: 1 upload_lifetime: 1 security {name: "auth" value: "local"} `
+
+func TestAMoveToFewerReadersIsARevocation(t *testing.T) {
+	for to, want := range map[string]bool{"a/c": false, "private/b": true} {
+		l := newProjectTimeline(t)
+		l.do(raiseTo11, `raise_version {version: 12}`, `create_project {project: "private"}`, l.push("ann", "v1", "x"),
+			fmt.Sprintf(`start_rename {from: "a/b" repository: %q}`, to), RenameStep("a/b", to).String())
+		v := l.View()
+		if clock, _, err := v.Timelines(); err != nil || (clock.GetRevokedWallTime() != 0) != want {
+			t.Errorf("%s: got %v, %v", to, clock, err)
+		}
+		v.Close()
+	}
+}
+
+func TestARestoreKeepsTheNewestSafeguards(t *testing.T) {
+	l := newProjectTimeline(t)
+	l.do(raiseTo11, `raise_version {version: 12}`)
+	l = l.back(openTermWith + `forbid_public: true}}`)
+	l.do(openTermWith + `}}`)
+	v := l.View()
+	defer v.Close()
+	if system, err := v.System(); err != nil || !system.GetSettings().GetForbidPublic() || !system.GetSettings().GetInherited() {
+		t.Errorf("got %v, %v", system, err)
 	}
 }

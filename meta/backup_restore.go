@@ -270,6 +270,9 @@ func (r *restorer) copyNewestRanges() {
 		})
 	}
 	r.version = m.system.GetVersion()
+	if settings := r.system.GetSettings(); settings != nil && r.version >= version12 {
+		copySafeguards(settings, m.system.GetSettings())
+	}
 	if previous := r.system.GetVersion(); previous < version12 && r.version >= version12 {
 		r.set(renameUpgradeKey(), nil)
 		r.delegatedRules = r.earlierDelegatedRules(m.rules, previous)

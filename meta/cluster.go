@@ -136,6 +136,7 @@ func (t cluster) openTerm(c *metav1.OpenTerm) (*metav1.Result, error) {
 	if t.inheritsSafeguards() {
 		inheritSafeguards(row.GetSettings(), t.tx.system)
 	}
+	t.tx.noteRevocation(tightensSafeguards(t.tx.system, row))
 	t.tx.putSystem(row)
 	return nil, nil
 }

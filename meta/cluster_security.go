@@ -23,7 +23,7 @@ func (a Access) TOTPLevel(own string) string {
 	return stricterTOTP(own, a.system.GetSettings().GetRequireTotp())
 }
 
-// InheritsLocalDisabled reports whether the primary site's auth.local.disabled applies, on a standby or after a failover. Otherwise
+// InheritsLocalDisabled reports whether the primary site's auth.local.disabled applies, on a standby or after a restore. Otherwise
 // only a node's own setting applies, so that an operator can allow local logins on one node while the identity provider is down.
 func (a Access) InheritsLocalDisabled(standby bool) bool {
 	settings := a.system.GetSettings()
@@ -33,9 +33,9 @@ func (a Access) InheritsLocalDisabled(standby bool) bool {
 	return settings.GetLocalDisabled() && (standby || leaderLacksIt || awaitsFirstLeader(a.system))
 }
 
-// awaitsFirstLeader reports whether no term has been opened since a failover.
+// awaitsFirstLeader reports whether no term has been opened since a restore or a failover.
 func awaitsFirstLeader(system *metav1.System) bool {
-	return system.GetRestored().GetFailover() && system.GetLeader() == ""
+	return system.GetRestored() != nil && system.GetLeader() == ""
 }
 
 // SecuritySettings returns the security settings of the leader's configuration, by name. It is empty before version 12.
@@ -57,7 +57,7 @@ func (a Access) RequiresLogin() bool {
 	})
 }
 
-// inheritsSafeguards reports whether the stored settings come from the former primary site of a failover.
+// inheritsSafeguards reports whether the stored settings come from the cluster that this one was restored from.
 func (t cluster) inheritsSafeguards() bool {
 	system := t.tx.system
 	return system.GetVersion() >= version12 && (awaitsFirstLeader(system) || system.GetSettings().GetInherited())
@@ -73,4 +73,11 @@ func inheritSafeguards(s *metav1.Settings, system *metav1.System) {
 		s.ForbidAnonymousPush = s.GetForbidAnonymousPush() || former.GetForbidAnonymousPush()
 	}
 	s.Inherited = !proto.Equal(s, own)
+}
+
+// copySafeguards replaces the safeguards and the recorded security settings of s.
+func copySafeguards(s, from *metav1.Settings) {
+	s.RequireTotp, s.LocalDisabled = from.GetRequireTotp(), from.GetLocalDisabled()
+	s.ForbidPublic, s.ForbidAnonymousPush = from.GetForbidPublic(), from.GetForbidAnonymousPush()
+	s.Security, s.Inherited = from.GetSecurity(), from.GetInherited()
 }

@@ -76,5 +76,6 @@ func RestoreWarnings(system *metav1.System) []string {
 		return nil
 	}
 	return []string{"the upgrade is not finalized, and a rollback would lower the fencing tokens of locks: " +
-		"if you use them, do not roll back, or reset the highest token in each protected system afterwards"}
+		"if you use them, do not roll back, or reset the highest token in each protected system afterwards",
+		"until the upgrade is finalized, the old cluster cannot detect revocations of the new one: keep clients away from it"}
 }

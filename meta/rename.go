@@ -183,6 +183,7 @@ func (r renamer) switchNames() error {
 	t.put(nameKey(nil, rangeRepository, r.to), &metav1.Repository{Created: target.GetCreated(), Kind: target.GetKind(), Tagged: t.index})
 	t.count(r.to, counterDelta{source.GetBytes(), source.GetManifests(), source.GetTags()})
 	t.addActivity(r.to, source.GetLastPush(), source.GetPulls())
+	t.noteRevocation(len(withoutReaders(readersOf(t.rules, r.from), readersOf(t.rules, r.to))) > 0)
 	r.moveAliases()
 	t.vacateName(r.from, r.to, t.wall)
 	r.decide(metav1.RenameState_RENAME_STATE_CLEANING)

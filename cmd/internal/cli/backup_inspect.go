@@ -18,7 +18,7 @@ import (
 )
 
 func newBackupInspect(a *app) *cobra.Command {
-	selection := snapshotSelection{}
+	selection := snapshotSelection{useCopies: true}
 	tags := false
 	cmd := &cobra.Command{
 		Use: "inspect SRC [SRC2]", Short: "Show the contents of a backup, or compare two backups",

@@ -24,6 +24,8 @@ type snapshotSelection struct {
 	unattended bool
 	// forRestore allows reading a damaged file from the replica or another region, and forbids guessing among recovered clusters.
 	forRestore bool
+	// useCopies only allows that read.
+	useCopies bool
 	// ignoreRecovered is the flag --ignore-recovered.
 	ignoreRecovered bool
 }
@@ -53,7 +55,7 @@ func (a *app) openSnapshot(ctx context.Context, c *config.Config, selection snap
 	if err != nil {
 		return nil, withSnapshotExitCode(err)
 	}
-	if selection.forRestore && isConfiguredSource(selection.src) {
+	if (selection.forRestore || selection.useCopies) && isConfiguredSource(selection.src) {
 		source.addCopies(ctx, c)
 	}
 	source.decryptWith(a.warnOfPlain(keys))

@@ -167,6 +167,7 @@ func (a *app) restoreSnapshot(ctx context.Context, opts snapshotRestoreOptions) 
 	if err := a.revokeSecretsIfRequested(into, opts, result.permissions); err != nil {
 		return err
 	}
+	verb.Warn(a.err, changedSecuritySettings(c, into.View()))
 	result.permissions.Undecryptable, err = a.warnOfMissingSecret(c.Config, into.View())
 	if err != nil {
 		return err

@@ -82,6 +82,6 @@ func ownershipAdvice(c *config.Config, restored *restoredSnapshot) string {
 		"%s\n"+
 		"Later, add --delete-epoch %s to delete the old cluster's unused objects. You cannot undo that.\n"+
 		"Wrong point in time? Stop the nodes, empty their data directories%s,\n"+
-		"and restore again with --cluster %s. Nothing is lost before step 3.",
+		"and restore again with --cluster %s. Before step 3, that loses only the pushes and revocations since this restore.",
 		command, restored.from.Epoch, except, restored.from.ClusterID)
 }

@@ -21,6 +21,9 @@ const (
 	versionOfRevocationTime = 12
 )
 
+// missingRevocationError means that a revocation is known to be missing, and not only possibly.
+type missingRevocationError struct{ error }
+
 // readHeads reads the cluster's records of its latest state. Call it before reading the backups, because the cluster may still run.
 func (a *app) readHeads(ctx context.Context, c *config.Config, clusterID string) outdated.Progress {
 	heads, err := storage.ReadProgress(ctx, c, clusterID)
@@ -54,7 +57,7 @@ func (a *app) checkLaterChanges(c *config.Config, heads outdated.Progress, l *ba
 // checkLaterRevocations returns an error if the cluster, or a cluster that has replaced it, may have revoked access after newest.
 func (a *app) checkLaterRevocations(ctx context.Context, source *snapshotSource, heads outdated.Progress, newest *backup.Loaded) error {
 	if missing := heads.MissingRevocation(newest.System, newest.Revoked); missing != 0 {
-		return fmt.Errorf("the backup lacks a change of access at %s", formatWallTime(missing))
+		return missingRevocationError{fmt.Errorf("the backup lacks a change of access at %s", formatWallTime(missing))}
 	}
 	id := newest.System.GetClusterId()
 	all, holder, err := source.listClusters(ctx)
@@ -68,7 +71,11 @@ func (a *app) checkLaterRevocations(ctx context.Context, source *snapshotSource,
 			return fmt.Errorf("read the later backups of cluster %s: %w", other.ClusterID, err)
 		}
 		if meta.InLineage(later.System, id) && (later.Revoked != 0 || later.System.GetVersion() < versionOfRevocationTime) {
-			return fmt.Errorf("cluster %s was restored from this cluster, and may have revoked access since", other.ClusterID)
+			err := fmt.Errorf("cluster %s was restored from this cluster, and may have revoked access since", other.ClusterID)
+			if later.Revoked != 0 {
+				return missingRevocationError{err}
+			}
+			return err
 		}
 	}
 	return err

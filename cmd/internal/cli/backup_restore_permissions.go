@@ -13,6 +13,7 @@ import (
 
 	"github.com/pontoon-registry/pontoon/cluster"
 	"github.com/pontoon-registry/pontoon/cluster/backup"
+	"github.com/pontoon-registry/pontoon/cmd/config"
 	"github.com/pontoon-registry/pontoon/cmd/internal/userkeys"
 	"github.com/pontoon-registry/pontoon/meta"
 	"github.com/pontoon-registry/pontoon/meta/kv"
@@ -34,6 +35,8 @@ type restoredPermissions struct {
 	Passwords     int                    `json:"passwords"`
 	Invited       int                    `json:"invited"`
 	Undecryptable userkeys.Undecryptable `json:"undecryptable"`
+	// lacksRevocation is true if a revocation is known to be missing.
+	lacksRevocation bool
 }
 
 // bootstrapWithPermissions turns the loaded state into a new cluster, with the permissions of the newest state that can
@@ -60,6 +63,8 @@ func (a *app) bootstrapWithPermissions(
 	if newest.Doubt == nil {
 		newest.Doubt = a.checkLaterRevocations(ctx, from.source, restored.heads, newest.Loaded)
 	}
+	permissions.lacksRevocation = errors.As(newest.Doubt, new(missingRevocationError)) ||
+		restored.heads.MissingRevocation(newest.System, newest.Revoked) != 0
 	if newest.Doubt != nil {
 		permissions.Doubt = newest.Doubt.Error()
 	}
@@ -76,6 +81,19 @@ func (a *app) bootstrapWithPermissions(
 	}
 	permissions.Secrets, err = into.LiveSecrets(time.Now())
 	return permissions, err
+}
+
+// changedSecuritySettings returns a warning for each security setting that differs from the restored cluster's. It closes v.
+func changedSecuritySettings(c *config.Loaded, v *meta.View) (warnings []string) {
+	defer v.Close()
+	recorded := v.Access().SecuritySettings()
+	for _, s := range c.Security() {
+		if value, known := recorded[s.GetName()]; known && value != s.GetValue() {
+			warnings = append(warnings, fmt.Sprintf("%s is %q in this configuration, and was %q in the old cluster: "+
+				"check it before you start the node", s.GetName(), s.GetValue(), value))
+		}
+	}
+	return warnings
 }
 
 // checkReaders lists the repositories whose restored images gain readers. It fails if those include all users, unless accepted is set.
@@ -104,8 +122,13 @@ func (a *app) revokeSecretsIfRequested(
 	into *cluster.Restoration, opts snapshotRestoreOptions, permissions *restoredPermissions,
 ) (err error) {
 	permissions.Revoked = opts.revokeSecrets
-	if permissions.Doubt != "" && permissions.Secrets+permissions.Passwords > 0 && !opts.revokeSecrets && !opts.keepSecrets {
+	switch {
+	case permissions.Doubt == "" || opts.revokeSecrets || opts.keepSecrets:
+	case permissions.Secrets+permissions.Passwords > 0:
 		permissions.Revoked, err = a.askToRevoke(permissions)
+	case permissions.lacksRevocation:
+		err = &usageError{text: fmt.Sprintf("nothing was restored, because the state lacks a revocation (%s). "+
+			"Use --keep-secrets, and repeat the revocation before clients connect", permissions.Doubt)}
 	}
 	if err != nil || !permissions.Revoked {
 		return err
