@@ -50,6 +50,8 @@ type Watch struct {
 	lastFoundKey string
 	// accepted is the last place that has passed checkCopy.
 	accepted string
+	// mountChecked is true if checkMount has nothing left to ask about the directory.
+	mountChecked bool
 }
 
 // Store describes this node's store to a Watch.
@@ -112,6 +114,8 @@ type Cluster struct {
 	// LastWrite returns the place and the log index that the store records for the cluster's last write. It may be nil, and
 	// needs Expected and Store.Keys.
 	LastWrite func(context.Context) (place string, index uint64, err error)
+	// Accepted is called with a place that has passed the check for a copy. It may be nil.
+	Accepted func(place string)
 }
 
 // Layer is the key and the expected size of a layer.
@@ -308,16 +312,6 @@ func (w *Watch) check(ctx context.Context, ours []string, local Sight) error {
 		return nil
 	}
 	return w.compareWithPeers(ctx, ours, local, layers, keys, result.unverified)
-}
-
-// checkMarked returns a problem for a store that is wrong although it has the cluster's marker.
-func (w *Watch) checkMarked(ctx context.Context, local Sight, layers []Layer) (checkResult, error) {
-	if w.cluster.Removed != nil {
-		if problem, err := w.cluster.Removed(ctx); err != nil || problem != "" {
-			return checkResult{problem: problem}, err
-		}
-	}
-	return w.checkCopy(ctx, local, layers)
 }
 
 // checkRole reports whether the store's role in the metadata decides the check, and with which problem.

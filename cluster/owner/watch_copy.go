@@ -12,11 +12,25 @@ import (
 	"github.com/pontoon-registry/pontoon/meta"
 )
 
+const (
+	// testObjectPrefix starts the keys of askForTestObject.
+	testObjectPrefix = "probe/copy/"
+	// mountTimeout limits the time by which a member that does not respond delays checkMount.
+	mountTimeout = time.Second
+)
+
 // AcceptCopy makes later checks accept the store even if it is a copy.
 func (w *Watch) AcceptCopy() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.accepted = w.store.Load().Place
+	w.accept(w.store.Load().Place)
+}
+
+func (w *Watch) accept(place string) {
+	w.accepted = place
+	if w.cluster.Accepted != nil {
+		w.cluster.Accepted(place)
+	}
 }
 
 // Verified returns an error while the store may be a copy, because it could not be listed.
@@ -25,6 +39,48 @@ func (w *Watch) Verified() error {
 		return known.unverified
 	}
 	return nil
+}
+
+// checkMarked returns a problem for a store that is wrong although it has the cluster's marker.
+func (w *Watch) checkMarked(ctx context.Context, local Sight, layers []Layer) (checkResult, error) {
+	if w.cluster.Removed != nil {
+		if problem, err := w.cluster.Removed(ctx); err != nil || problem != "" {
+			return checkResult{problem: problem}, err
+		}
+	}
+	if problem := w.checkMount(ctx, local); problem != "" {
+		return checkResult{problem: problem}, nil
+	}
+	return w.checkCopy(ctx, local, layers)
+}
+
+// checkMount returns a problem if the other members have another directory at the store's path. It asks them after a start, a change
+// of the directory or a problem, until one of them has responded.
+func (w *Watch) checkMount(ctx context.Context, local Sight) (problem string) {
+	unchanged := w.mountChecked && w.Problem() == "" && local.switches == w.checkedSwitches.Load()
+	if unchanged || w.store.Load().Follow == nil {
+		return ""
+	}
+	ctx, cancel := context.WithTimeout(ctx, mountTimeout)
+	defer cancel()
+	isCopy := local.store + " is a copy of the directory that node "
+	w.mountChecked = true
+	for _, o := range w.askForTestObject(ctx) {
+		switch {
+		case o.Silent:
+			w.mountChecked = false
+		case o.store != local.store || o.owner != local.owner:
+		case slices.Contains(o.sizes, -1):
+			problem = isCopy + o.Node + " has at that path: mount the same directory on all nodes"
+		default:
+			w.mountChecked = true
+			return ""
+		}
+	}
+	if !w.mountChecked && strings.HasPrefix(w.Problem(), isCopy) {
+		return w.Problem()
+	}
+	return problem
 }
 
 // checkCopy examines a store that has the cluster's marker. If the cluster last wrote to it under another name, it is the same
@@ -48,7 +104,7 @@ func (w *Watch) checkCopy(ctx context.Context, local Sight, layers []Layer) (res
 		result, err = w.compareWithOriginal(ctx, local, original, index, layers)
 	}
 	if err == nil && result.problem == "" {
-		w.accepted = local.store
+		w.accept(local.store)
 	}
 	return result, err
 }
@@ -91,7 +147,7 @@ func (w *Watch) compareWithOriginal(ctx context.Context, local Sight, original s
 
 // askForTestObject returns the other members' observations of a new object in this node's store, or none if it cannot be written.
 func (w *Watch) askForTestObject(ctx context.Context) []Sight {
-	store, key := w.store.Load(), "probe/copy/"+strings.ToLower(rand.Text())
+	store, key := w.store.Load(), testObjectPrefix+strings.ToLower(rand.Text())
 	if w.cluster.Writers == nil || store.Keys.PutKey(ctx, key, 1, strings.NewReader("1")) != nil {
 		return nil
 	}

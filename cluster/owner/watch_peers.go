@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strings"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -168,6 +169,10 @@ func (s *storeService) Look(ctx context.Context, req *clusterv1.LookRequest) (*c
 	sight, err := s.watch.observe(ctx, req.GetKeys())
 	if err != nil {
 		return nil, status.Errorf(codes.FailedPrecondition, "the store of this node is not responding: %v", err)
+	}
+	lacksTest := slices.Contains(sight.sizes, -1) && strings.HasPrefix(req.GetKeys()[0], testObjectPrefix)
+	if lacksTest && s.watch.Problem() != "" { // A rejected copy must not make the original look like a copy.
+		return nil, status.Error(codes.FailedPrecondition, "this node has the wrong store")
 	}
 	writable := req.GetTestWrite() && sight.owner != "" && s.watch.canWrite(ctx)
 	return &clusterv1.LookResponse{Owner: sight.owner, Store: sight.store, Sizes: sight.sizes, Writable: writable}, nil

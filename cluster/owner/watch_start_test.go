@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/pontoon-registry/pontoon/blobs/mem"
 	"github.com/pontoon-registry/pontoon/meta"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
@@ -90,4 +91,29 @@ func TestAStoreThatCannotBeListedAcceptsOnlyReads(t *testing.T) {
 			t.Errorf("after a slow listing: %v", err)
 		}
 	})
+}
+
+func TestACopyAtThePathOfASharedDirectoryIsRejected(t *testing.T) {
+	objects, layers := newWeakStore(false, false), mem.New(0)
+	mustBootstrap(t, objects.open(newLocation("here")), "one")
+	store := Store{Blobs: layers, Keys: layers, Objects: objects, Heard: func(error) {}, NoBucket: func(error) bool { return false }}
+	store.Follow = func() (changed, missing bool, err error) { return true, false, nil }
+	var others []Sight
+	w := NewWatch(store, Cluster{
+		Ours:    func() ([]string, error) { return []string{"one"}, nil },
+		Layers:  func(context.Context) ([]Layer, error) { return nil, nil },
+		Others:  func(context.Context, []string) []Sight { return others },
+		Writers: func(context.Context) []Sight { return nil },
+	}, slog.New(slog.DiscardHandler))
+	sees, lacks, silent := Sight{owner: "one", sizes: []int64{1}}, Sight{owner: "one", sizes: []int64{-1}}, Sight{Silent: true}
+	for i, step := range []struct {
+		others []Sight
+		isCopy bool
+	}{{[]Sight{silent}, false}, {[]Sight{lacks, silent}, true}, {[]Sight{silent}, true}, {[]Sight{lacks, sees}, false}, {[]Sight{lacks}, true}} {
+		others = step.others
+		w.Look(t.Context())
+		if err := w.AdmitWrite(t.Context()); (err != nil) != step.isCopy {
+			t.Errorf("step %d: got %v", i, err)
+		}
+	}
 }

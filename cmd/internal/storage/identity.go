@@ -5,6 +5,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"path/filepath"
+	"slices"
 	"sync"
 	"time"
 
@@ -14,6 +16,7 @@ import (
 	"github.com/pontoon-registry/pontoon/blobs/fs"
 	"github.com/pontoon-registry/pontoon/blobs/s3"
 	"github.com/pontoon-registry/pontoon/cluster"
+	"github.com/pontoon-registry/pontoon/cluster/disk"
 	"github.com/pontoon-registry/pontoon/cluster/owner"
 	"github.com/pontoon-registry/pontoon/cluster/replica"
 	"github.com/pontoon-registry/pontoon/cluster/transport"
@@ -44,11 +47,7 @@ func (m *Member) newStoreIdentity(mark *owner.HeldMark) *owner.Watch {
 			primary := s.Primary()
 			return replica.ExplainRemoved(ctx, n, primary.driverObjects, primary.Location)
 		},
-		LastWrite: func(ctx context.Context) (string, uint64, error) {
-			heads, err := outdated.ReadProgress(ctx, n.ClusterID(), s.Primary().Archive)
-			place, index := heads.LastWrite()
-			return place, index, err
-		},
+		LastWrite: m.lastWrite, Accepted: m.rememberStore,
 		Misplaced: func(ctx context.Context) (bool, error) {
 			return !s.HasReplica(), s.Roles().checkNotExchanged(ctx, n.ClusterID())
 		},
@@ -89,6 +88,36 @@ func (m *Member) newStoreIdentity(mark *owner.HeldMark) *owner.Watch {
 		clusterv1.RegisterStoreServiceServer(host.Registrar(), watch.Service())
 	}
 	return watch
+}
+
+// lastStoreFile is the file in the data directory that holds a lastStore.
+const lastStoreFile = "store.json"
+
+// lastStore is the primary store that a node last accepted.
+type lastStore struct {
+	Cluster  string `json:"cluster_id"`
+	Location string `json:"location"`
+}
+
+func (m *Member) rememberStore(location string) {
+	if err := disk.WriteJSON(filepath.Join(m.cfg.Cluster.DataDir, lastStoreFile), lastStore{m.node.ClusterID(), location}); err != nil {
+		m.log.Warn("failed to record the store in the data directory", "error", err)
+	}
+}
+
+// lastWrite implements owner.Cluster.LastWrite. The heads of a former store name that store, so the node's own record overrides them.
+func (m *Member) lastWrite(ctx context.Context) (string, uint64, error) {
+	primary := m.Stores.Primary()
+	heads, err := outdated.ReadProgress(ctx, m.node.ClusterID(), primary.Archive)
+	place, index := heads.LastWrite()
+	var last lastStore
+	_ = disk.ReadJSON(filepath.Join(m.cfg.Cluster.DataDir, lastStoreFile), &last) // Without the file, the heads decide.
+	// The metadata decides between configured stores, as after a swap.
+	stillConfigured := slices.ContainsFunc(m.Stores.all, func(s *Store) bool { return s.Location == last.Location })
+	if place == primary.Location && last.Cluster == m.node.ClusterID() && !stillConfigured {
+		place = last.Location
+	}
+	return place, index, err
 }
 
 // checkNotExchanged returns an error if the primary store, which lacks the cluster's marker, is in the wrong role.

@@ -68,7 +68,7 @@ func (m *Member) isUsable(s replica.RegionStore) bool {
 // admitRegion returns an error if a store that was usable no longer is.
 func (m *Member) admitRegion(ctx context.Context, s replica.RegionStore) error {
 	if s.Region == m.Regions.Home() {
-		return m.Identity.Admit(ctx)
+		return m.Identity.AdmitWrite(ctx)
 	}
 	if !slices.ContainsFunc(m.Regions.Stores(ctx), func(now replica.RegionStore) bool { return now.ID == s.ID && now.Err == nil }) {
 		return fmt.Errorf("the store of region %s is not usable", s.Region)
