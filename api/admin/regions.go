@@ -110,8 +110,20 @@ func regionConflict(format string, args ...any) error {
 	return meta.Refuse(metav1.Kind_KIND_CONFLICT, metav1.Noun_NOUN_STORE, format, args...)
 }
 
-func (s regionService) ListRegions(ctx context.Context, _ *adminv1.ListRegionsRequest) (*adminv1.ListRegionsResponse, error) {
+func (s regionService) ListRegions(ctx context.Context, req *adminv1.ListRegionsRequest) (*adminv1.ListRegionsResponse, error) {
 	state, err := s.read(ctx)
+	if err == nil && state.report != nil && req.GetCountLost() {
+		err = s.eachLayer(ctx, func(v *meta.View, l meta.ScrubLayer) error {
+			if !l.GetLost() {
+				return nil
+			}
+			images, more, err := v.AffectedImages(l.Digest, 1)
+			if len(images) > 0 || more {
+				state.report.LostLayers++
+			}
+			return err
+		})
+	}
 	return cmp.Or(state.report, &adminv1.ListRegionsResponse{}), err
 }
 
@@ -256,7 +268,8 @@ func (s regionService) DeclareRegionLost(
 			"run `pontoon import migrate %[1]s`; if it is destroyed, run `pontoon import decommission %[1]s --store-lost`", name))
 	}
 	if state.readable {
-		impact.Warnings = append(impact.Warnings, "the store of region "+region+" passed its last check, so it may be intact")
+		impact.Warnings = append(impact.Warnings, "the store of region "+region+" passed its last check, so it may be intact: "+
+			"run `pontoon storage scrub --wait` first to verify the other copies, and keep the store until it is replaced")
 	}
 	var uncopied string
 	if state.readable && s.inventory != nil {
@@ -346,7 +359,15 @@ func (s regionState) recordedOnlyIn(region string) func(*meta.View, *metav1.Blob
 
 // addLayers adds the selected layers to impact, except those that are already lost.
 func (s regionService) addLayers(ctx context.Context, impact *adminv1.RegionImpact, selects func(*meta.View, *metav1.Blob) bool) error {
-	var err error
+	return s.eachLayer(ctx, func(v *meta.View, l meta.ScrubLayer) error {
+		if l.GetLost() || !selects(v, l.Blob) {
+			return nil
+		}
+		return addImpact(impact, v, l.Digest, l.GetSize())
+	})
+}
+
+func (s regionService) eachLayer(ctx context.Context, visit func(*meta.View, meta.ScrubLayer) error) (err error) {
 	var cursor *metav1.ScrubCursor
 	for more := true; more && err == nil; {
 		err = s.ledger.View(ctx, meta.Read{Local: true}, func(v *meta.View) (err error) {
@@ -356,8 +377,8 @@ func (s regionService) addLayers(ctx context.Context, impact *adminv1.RegionImpa
 				cursor = page[len(page)-1].Cursor()
 			}
 			for _, l := range page {
-				if err == nil && !l.GetLost() && selects(v, l.Blob) {
-					err = addImpact(impact, v, l.Digest, l.GetSize())
+				if err == nil {
+					err = visit(v, l)
 				}
 			}
 			return cmp.Or(err, context.Cause(ctx))

@@ -47,6 +47,8 @@ func RegionCopies(r *adminv1.ListRegionsResponse) string {
 	}
 	single := r.GetSingleCopyLayers() + r.GetImportedLayers()
 	switch {
+	case r.GetLostLayers() > 0:
+		return text + "; no intact copy of " + units.Count(r.GetLostLayers(), "layer")
 	case single > 0 && r.GetMoreSingleCopies():
 		return text + "; no second copy of at least " + units.Count(single, "layer")
 	case single > 0:

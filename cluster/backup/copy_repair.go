@@ -1,12 +1,17 @@
 package backup
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
+	"slices"
+	"strings"
 
 	"github.com/pontoon-registry/pontoon/blobs"
 	"github.com/pontoon-registry/pontoon/blobs/crypt"
+	"github.com/pontoon-registry/pontoon/cluster/internal/objectname"
+	"github.com/pontoon-registry/pontoon/cluster/journal"
 	"github.com/pontoon-registry/pontoon/meta"
 	"github.com/pontoon-registry/pontoon/meta/health"
 )
@@ -69,9 +74,61 @@ func (c Copier) checkReplaceable(ctx context.Context, name string, copied []byte
 		return c.verifyOriginal(ctx, p.Folder)
 	case ok && isUnusable(c.verifySegment(name, copied)): // copyObject has verified the original.
 		return nil
+	case strings.HasPrefix(name, objectname.AuditPrefix) && !c.isIntactAuditFile(name, copied):
+		if original, err := c.From.Get(ctx, name); err != nil || c.isIntactAuditFile(name, original) {
+			return err
+		}
 	}
 	return fileError(name, ErrAltered,
 		"the second store has other bytes under this name: find the damaged one with `pontoon backup verify latest`, and delete it")
+}
+
+// isIntactAuditFile reports whether a file is compressed, and matches the checksum of that format.
+func (c Copier) isIntactAuditFile(name string, stored []byte) bool {
+	packed, err := c.Keys.Decrypt(name, stored)
+	lines, unpackErr := journal.Unpack(packed)
+	return err == nil && unpackErr == nil && !bytes.Equal(lines, packed)
+}
+
+// replaceDamaged calls replaceIfDamaged for the files of copyNeeded after a name. It returns the last finished name, also with an error.
+func (c Copier) replaceDamaged(ctx context.Context, s *backupState, after string) (string, error) {
+	isNeeded, prefixes := s.neededFiles(), []string{objectname.AuditPrefix, Prefix + c.ClusterID + "/"}
+	slices.Sort(prefixes)
+	for _, prefix := range prefixes {
+		for o, err := range c.From.List(ctx, prefix, "") {
+			if err == nil && o.Key > after && (prefix == objectname.AuditPrefix || isNeeded(o.Key)) {
+				err = c.replaceIfDamaged(ctx, o.Key)
+			}
+			if err != nil {
+				return after, err
+			}
+			after = max(after, o.Key)
+		}
+	}
+	return after, nil
+}
+
+// replaceIfDamaged copies a file if the archives have different content, and only the original is intact.
+func (c Copier) replaceIfDamaged(ctx context.Context, name string) error {
+	health.Progress(ctx)
+	isBad := func(err error) bool {
+		return isUnusable(err) || blobs.IsUnreadable(err) || errors.Is(err, blobs.ErrNotFound) || errors.Is(err, blobs.ErrCorrupt)
+	}
+	copied, err := c.To.Get(ctx, name)
+	if err != nil && !isBad(err) {
+		return err
+	}
+	original, err := c.From.Get(ctx, name)
+	if err == nil && !bytes.Equal(original, copied) {
+		err = c.checkReplaceable(ctx, name, copied)
+		if err == nil {
+			return c.copyObjects(ctx, []string{name})
+		}
+	}
+	if isBad(err) { // The original is no better.
+		return nil
+	}
+	return err
 }
 
 // isUnusable reports whether err means that repeating a read with the same keys cannot succeed.

@@ -27,6 +27,8 @@ type Region struct {
 	Owns func(context.Context) error
 	// ReadOnly is true if the store is being removed or rejects writes. It then receives objects only if all regions are ReadOnly.
 	ReadOnly bool
+	// Draining is true if the store is being removed. If only one store remains, its damaged objects are replaced first.
+	Draining bool
 }
 
 // Regional is a blobs.Archive that keeps each object in every region (BACKUP-9). It writes to all available regions, and reads
@@ -46,6 +48,8 @@ type Regional struct {
 	equal atomic.Pointer[[]Region]
 	// damaged is the result of Damaged.
 	damaged atomic.Bool
+	// repaired holds the cursor of replaceDamaged for each draining region. Only Run uses it.
+	repaired map[string]string
 }
 
 var (
@@ -54,7 +58,7 @@ var (
 )
 
 func (r Region) is(other Region) bool {
-	return r.Name == other.Name && r.ID == other.ID && r.ReadOnly == other.ReadOnly
+	return r.Name == other.Name && r.ID == other.ID && r.ReadOnly == other.ReadOnly && r.Draining == other.Draining
 }
 
 // writable returns the regions that receive objects.

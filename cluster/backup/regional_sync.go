@@ -32,6 +32,7 @@ func (a *Regional) Run(ctx context.Context, k *Keeper, keys crypt.Keys) error {
 	var due time.Time
 	var backoff time.Duration
 	health.Schedule(ctx, time.Time{}, time.Time{})
+	a.repaired = map[string]string{}
 	defer a.equal.Store(nil)
 	defer a.damaged.Store(false)
 	for pace.Wait(ctx, pollInterval) {
@@ -115,7 +116,17 @@ func (a *Regional) equalize(ctx context.Context, k *Keeper, keys crypt.Keys, reg
 		if err := to.Owns(ctx); err != nil { // A damaged copy is deleted.
 			return err
 		}
-		return Copier{From: from.Archive, To: to.Archive, ClusterID: s.clusterID, Keys: keys, skipped: skipped}.copyNeeded(ctx, s)
+		copier := Copier{From: from.Archive, To: to.Archive, ClusterID: s.clusterID, Keys: keys, skipped: skipped}
+		err := copier.copyNeeded(ctx, s)
+		if err == nil && from.Draining && len(others) == 0 {
+			a.repaired[from.Name], err = copier.replaceDamaged(ctx, s, a.repaired[from.Name])
+		}
+		return err
+	}
+	for _, r := range regions {
+		if !r.Draining || len(others) > 0 {
+			delete(a.repaired, r.Name)
+		}
 	}
 	var errs []error
 	for _, r := range slices.DeleteFunc(slices.Clone(regions), hub.is) { // One at a time, so that each object is fetched once.

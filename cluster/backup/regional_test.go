@@ -1,6 +1,8 @@
 package backup
 
 import (
+	"bytes"
+	"compress/gzip"
 	"context"
 	"errors"
 	"fmt"
@@ -21,9 +23,9 @@ type testRegion struct {
 	store  *mem.Archive
 	faults *blobstest.FaultyArchive
 	// down is true while the region is known to be unavailable, and foreign while another cluster owns its store.
-	down, foreign atomic.Bool
-	readOnly      atomic.Bool
-	unreadable    atomic.Pointer[string]
+	down, foreign      atomic.Bool
+	readOnly, draining atomic.Bool
+	unreadable         atomic.Pointer[string]
 }
 
 func (r *testRegion) owns(context.Context) error {
@@ -69,7 +71,7 @@ func withRegions(t *testing.T, fn func(*testing.T, *regionalFixture)) {
 func (f *regionalFixture) available(context.Context) (all []Region) {
 	for i := range f.regions {
 		if r := &f.regions[i]; !r.down.Load() {
-			all = append(all, Region{Name: fmt.Sprint(i), Archive: r.faults, Owns: r.owns, ReadOnly: r.readOnly.Load()})
+			all = append(all, Region{Name: fmt.Sprint(i), Archive: r.faults, Owns: r.owns, ReadOnly: r.readOnly.Load(), Draining: r.draining.Load()})
 		}
 	}
 	return all
@@ -342,4 +344,33 @@ func TestAReadOnlyRegionIsOnlyASource(t *testing.T) {
 			t.Error("copies are pending")
 		}
 	})
+}
+
+func TestTheLastRegionKeepsTheIntactCopyOfEachFile(t *testing.T) {
+	for damaged := range 2 {
+		withRegions(t, func(t *testing.T, f *regionalFixture) {
+			ctx, store := t.Context(), f.regions[damaged].store
+			var audit bytes.Buffer
+			w := gzip.NewWriter(&audit)
+			w.Write([]byte("{}\n"))
+			w.Close()
+			f.check(f.Put(ctx, objectname.AuditPrefix+"c0/n1/segment", audit.Bytes()))
+			intact := map[string][]byte{}
+			for _, name := range slices.Concat(f.names(store, objectname.AuditPrefix), f.names(store, f.rows()[0].GetName())) {
+				body, err := store.Get(ctx, name)
+				intact[name], body = body, bytes.Clone(body)
+				body[len(body)-5] ^= 1
+				f.check(errors.Join(err, store.Delete(ctx, name), store.Put(ctx, name, body)))
+			}
+			f.regions[2].down.Store(true)
+			f.regions[1].readOnly.Store(true)
+			f.regions[1].draining.Store(true)
+			time.Sleep(time.Minute)
+			for name, want := range intact {
+				if got, err := f.regions[0].store.Get(ctx, name); err != nil || !bytes.Equal(got, want) || f.Pending(ctx) {
+					t.Errorf("damage in region %d: %s is damaged or pending: %v", damaged, name, err)
+				}
+			}
+		})
+	}
 }

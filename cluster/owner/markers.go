@@ -184,6 +184,9 @@ func (m *Markers) explain(err error) error {
 type locationAdvice string
 
 func (a locationAdvice) Error() string {
+	if strings.HasPrefix(string(a), "regions.") {
+		return "give the region a directory or a bucket with conditional writes: only the section storage can have a marker location"
+	}
 	return fmt.Sprintf("on every node, set %s.s3 to a bucket with conditional writes, "+
 		"or %[1]s.filesystem.rootdirectory to a directory that all nodes mount", string(a))
 }

@@ -488,3 +488,9 @@ func TestInvalidPointerHasNoOwner(t *testing.T) {
 		}
 	}
 }
+
+func TestTheAdviceForARegionNamesNoUnknownSetting(t *testing.T) {
+	if advice := locationAdvice("regions.1.marker").Error(); strings.Contains(advice, "regions.1") {
+		t.Error(advice)
+	}
+}

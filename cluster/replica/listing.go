@@ -41,6 +41,9 @@ type Listing struct {
 	// Missing counts the expected layers that are absent, or have the wrong size or content.
 	Missing int64
 
+	// progress, if not nil, records the layers that Reader has verified.
+	progress *readProgress
+
 	next func() (blobs.Object, error, bool)
 	last blobs.Object
 }
@@ -202,6 +205,9 @@ func (s *Listing) count(ctx context.Context, page []ListedLayer) error {
 				health.Progress(ctx)
 				fault, err := s.Reader.Check(ctx, s.Store, l.Layer)
 				missing[i] = fault != paced.Intact || err != nil
+				if !missing[i] && s.progress != nil {
+					s.progress.intact.Store(l.Key, true)
+				}
 				knownToFail := l.suspect && ctx.Err() == nil // Its error says nothing about the rest of the store.
 				if knownToFail || blobs.IsUnreadable(err) {
 					return nil

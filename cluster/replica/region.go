@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/pontoon-registry/pontoon/blobs/cache"
+	"github.com/pontoon-registry/pontoon/cluster/pace"
 	"github.com/pontoon-registry/pontoon/meta"
 	"github.com/pontoon-registry/pontoon/meta/health"
 	clusterv1 "github.com/pontoon-registry/pontoon/proto/pontoon/cluster/v1"
@@ -39,7 +40,9 @@ type RegionsConfig struct {
 	// By default, all stores accept writes.
 	ProbeWrite    func(ctx context.Context, region string) error
 	RejectedWrite func(region string) error
-	Peers         RegionPeers
+	// CopyFailed is called when a layer could not be copied to a region, so that ProbeWrite tests a layer. It may be nil.
+	CopyFailed func(region string)
+	Peers      RegionPeers
 	// Cache returns the cache whose disk holds a layer while it is copied. It is not called before Run.
 	Cache func() *cache.Cache
 	// BytesPerSecond limits the rate at which this node copies the layers of a fill or repair. 0 means no limit.
@@ -68,6 +71,8 @@ type Regions struct {
 	kept      keptLayers
 	// leads is true while Lead runs.
 	leads atomic.Bool
+	// isolated is the result of Isolated.
+	isolated atomic.Bool
 	// Counters for metrics.
 	copiedBytes, remoteReads atomic.Int64
 }
@@ -99,6 +104,11 @@ func (r *Regions) Run(ctx context.Context) error {
 			runStep(ctx, "check damaged layers in "+region, func(ctx context.Context) error { return r.checkSuspects(ctx, region) })
 		})
 	}
+	wg.Go(func() {
+		for pace.Sleep(ctx, probeInterval) {
+			r.isolated.Store(r.checkIsolated(ctx))
+		}
+	})
 	r.startCopiers(ctx, &wg, r.cfg.Home)
 	r.runDownloads(ctx)
 	wg.Wait()

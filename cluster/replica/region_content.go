@@ -152,13 +152,15 @@ func (r *Regions) dropMissingCopies(ctx context.Context, s RegionStore, listing 
 		}
 		missing, err := r.findReplaceable(ctx, s, page, &listing)
 		unchecked = cmp.Or(unchecked, err)
-		if len(missing) == 0 {
-			return nil
+		if len(missing) > 0 {
+			if err := r.dropCopies(ctx, s.ID, missing...); err != nil {
+				return err
+			}
+			example = missing[0].Key
 		}
-		if err := r.dropCopies(ctx, s.ID, missing...); err != nil {
-			return err
+		if listing.progress != nil && unchecked == nil && len(page) > 0 {
+			listing.progress.advance(ctx, page[len(page)-1].Key)
 		}
-		example = missing[0].Key
 		return nil
 	})
 	return example, cmp.Or(err, unchecked)

@@ -193,6 +193,9 @@ func (r *Regions) download(ctx context.Context, d *download) error {
 		defer source.close()
 		err := d.reader.Resuming(checkpoints, 0).CopyKey(ctx, store.Keys, source, d.Layer)
 		r.watched[d.region].noteCopy(err)
+		if err != nil && r.cfg.CopyFailed != nil {
+			r.cfg.CopyFailed(d.region)
+		}
 		if errors.Is(err, blobs.ErrCorrupt) {
 			r.suspect(d.Layer, d.holders...)
 		}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"time"
 
 	"github.com/pontoon-registry/pontoon/blobs"
@@ -37,6 +38,12 @@ type copyService struct {
 }
 
 func (s copyService) Fetch(ctx context.Context, req *clusterv1.FetchRequest) (*clusterv1.FetchResponse, error) {
+	if region := req.GetCheckedRegion(); region != "" {
+		stores := s.r.Stores(ctx)
+		unreachable := slices.ContainsFunc(stores, func(s RegionStore) bool { return s.Region == region && !s.mayRespond() })
+		writable := slices.DeleteFunc(stores, func(s RegionStore) bool { return !s.Writable() })
+		return &clusterv1.FetchResponse{Isolated: unreachable && len(writable) > 1}, nil
+	}
 	if region := req.GetRelayedTo(); region != "" {
 		return s.r.serveFetch(ctx, region, &clusterv1.FetchRequest{Key: req.GetRelayedKey(), Index: req.GetIndex()}, unlimited)
 	}
@@ -166,6 +173,24 @@ func (r *Regions) relay(ctx context.Context, l regionLayer) error {
 	f.nodes = rankNodes(f.nodes, l.Key)
 	_, err := f.next(ctx, nil)
 	return err
+}
+
+// Isolated reports whether layers can neither leave nor reach this node's region, while a node of another region accepts pushes.
+func (r *Regions) Isolated() bool { return r.isolated.Load() }
+
+func (r *Regions) checkIsolated(ctx context.Context) (isolated bool) {
+	others := slices.DeleteFunc(r.Stores(ctx), func(s RegionStore) bool { return s.Region == r.cfg.Home })
+	if slices.ContainsFunc(others, RegionStore.mayRespond) {
+		return false
+	}
+	for _, s := range others {
+		if nodes, _ := r.cfg.Peers.Nodes(s.Region); len(nodes) > 0 && !isolated {
+			f := &fetcher{r: r, nodes: nodes}
+			response, _ := f.call(ctx, &clusterv1.FetchRequest{CheckedRegion: r.cfg.Home}) // Without a response, the node stays ready.
+			isolated = response.GetIsolated()
+		}
+	}
+	return isolated
 }
 
 // followingStream reads a range from the region's download of a layer, and from the home store once that has the layer.

@@ -29,6 +29,8 @@ const linkRate = 1 << 20
 type testRegion struct {
 	*testStore
 	silent atomic.Bool
+	// cutOff is true while the region's nodes reach no other store.
+	cutOff atomic.Bool
 	// full and writesHang affect write probes, and rejected simulates a rejected upload.
 	full, writesHang, rejected atomic.Bool
 	// received counts the bytes that the region's nodes have read from other regions.
@@ -151,7 +153,7 @@ func (l regionLink) wait(ctx context.Context, d time.Duration) error {
 	if l.from == l.to {
 		return nil
 	}
-	if l.to.silent.Load() {
+	if l.to.silent.Load() || l.from.cutOff.Load() {
 		pace.Sleep(ctx, time.Minute)
 		return blobs.ErrUnavailable
 	}

@@ -197,6 +197,10 @@ func (r *Regions) RecognizesHome(ctx context.Context) (bool, error) {
 		return m.Cluster == system.GetClusterId() && m.Region == r.cfg.Home && m.checkID(row) == nil, found.err
 	}
 	sample, err := owner.Layers(ctx, r.cfg.Ledger, r.cfg.StoreName)
+	if err == nil && len(sample) == 0 {
+		page, next, err := readLayers(ctx, r.cfg.Ledger, r.cfg.StoreName, "")
+		return err == nil && len(page) == 0 && next == "", err // A registry without layers has none to lose.
+	}
 	sample = slices.DeleteFunc(sample, func(l owner.Layer) bool {
 		located, err := r.locate(ctx, meta.Read{Local: true}, l.Key())
 		return err == nil && !located.isIn(r.cfg.Home)

@@ -13,6 +13,7 @@ import (
 	digest "github.com/opencontainers/go-digest"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/pontoon-registry/pontoon/blobs"
 	"github.com/pontoon-registry/pontoon/blobs/paced"
 	"github.com/pontoon-registry/pontoon/meta"
 	"github.com/pontoon-registry/pontoon/meta/health"
@@ -178,13 +179,9 @@ func (r *Regions) spreadKept(ctx context.Context, stores []RegionStore, l paced.
 }
 
 // copyKept reads a layer twice. The first read computes the digest with which the second detects damage in transit.
-func (r *Regions) copyKept(ctx context.Context, to, from RegionStore, l paced.Layer) error {
-	l.Digest = digest.FromBytes(nil).String()
+func (r *Regions) copyKept(ctx context.Context, to, from RegionStore, l paced.Layer) (err error) {
 	reader := r.watched[to.Region].limited
-	err := reader.Verify(ctx, from.Blobs, l)
-	if mismatch := new(paced.MismatchError); errors.As(err, &mismatch) {
-		l.Digest, err = mismatch.Computed, nil
-	}
+	l.Digest, err = computeDigest(ctx, reader, from.Blobs, l)
 	if err == nil {
 		err = reader.CopyKey(ctx, to.Keys, from.Blobs, l)
 	}
@@ -192,4 +189,14 @@ func (r *Regions) copyKept(ctx context.Context, to, from RegionStore, l paced.La
 		return fmt.Errorf("copy %s from region %s to %s: %w", l.Key, from.Region, to.Region, err)
 	}
 	return nil
+}
+
+func computeDigest(ctx context.Context, reader *paced.Reader, from blobs.Source, l paced.Layer) (string, error) {
+	health.Progress(ctx)
+	l.Digest = digest.FromBytes(nil).String()
+	err := reader.Verify(ctx, from, l)
+	if mismatch := new(paced.MismatchError); errors.As(err, &mismatch) {
+		return mismatch.Computed, nil
+	}
+	return l.Digest, err
 }

@@ -3,6 +3,9 @@ package replica
 import (
 	"testing"
 	"time"
+
+	"github.com/pontoon-registry/pontoon/blobs"
+	"github.com/pontoon-registry/pontoon/blobs/blobstest"
 )
 
 // REGION-8
@@ -37,4 +40,45 @@ func TestDeletedLayersThatBackupsNeedReachEveryStore(t *testing.T) {
 			t.Error("a refilled store lacks the layer")
 		}
 	})
+}
+
+func TestARemovalWaitsWhileTheLastCopiesOfADeletedLayerDiffer(t *testing.T) {
+	withRegions(t, testTransit, "eu1", func(t *testing.T, c *testRegions) {
+		kept := c.push(20)
+		c.must(`open_backup {id: "%032x" place: "file"}`, 1)
+		c.release(kept)
+		c.addAll()
+		c.remove("ap")
+		c.damage(c.primary, kept)
+		c.remove("us")
+		if c.stores().Named("us") == nil {
+			t.Fatal("the only intact copy is released")
+		}
+		check(t, c.primary.Delete(t.Context(), kept.Key))
+		time.Sleep(2 * time.Minute)
+		if !c.primary.has(kept.Layer) || c.stores().Named("us") != nil {
+			t.Errorf("the copy or the removal has not finished: %v", c.stores())
+		}
+	})
+}
+
+func TestTheReadOfTheLastStoreContinuesAfterAnError(t *testing.T) {
+	withRegions(t, testTransit, "eu1", func(t *testing.T, c *testRegions) {
+		const layers = 60
+		for i := range layers {
+			c.push(20 + i)
+		}
+		c.addAll()
+		c.remove("ap")
+		c.primary.blobs.Set(blobstest.Fault{Action: "open", N: layers, Before: blobs.ErrUnavailable})
+		c.remove("us")
+		if reads := c.primary.blobs.Calls("open"); reads > layers+concurrentStats || c.stores().Named("us") != nil {
+			t.Errorf("%d reads, stores: %v", reads, c.stores())
+		}
+	})
+}
+
+func (c *testRegions) remove(region string) {
+	c.must(`change_region_store {region: %q step: REGION_STORE_STEP_REMOVE}`, region)
+	time.Sleep(time.Minute)
 }

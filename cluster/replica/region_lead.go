@@ -166,7 +166,7 @@ func (r *Regions) Lead(ctx context.Context) error {
 	wg.Go(func() { runStep(ctx, "start the refill of lost stores", r.claimLostStores) })
 	r.kept.compared.Store(nil)
 	wg.Go(func() { runStep(ctx, "copy the deleted layers that backups need", r.copyKeptLayers) })
-	check := &removalCheck{Regions: r, withoutCopies: map[uint64]bool{}}
+	check := &removalCheck{Regions: r, withoutCopies: map[uint64]bool{}, reads: map[string]*readProgress{}}
 	wg.Go(func() {
 		runStep(ctx, "remove stores", func(ctx context.Context) error { return r.scan(ctx, check.mayAdvance) })
 	})
@@ -236,6 +236,8 @@ type removalCheck struct {
 	removal uint64
 	// verified is the log index of the newest removal for which the only remaining store was read.
 	verified uint64
+	// reads holds the progress of verifyLastStore, by name.
+	reads map[string]*readProgress
 	// damaged has an entry for each region whose layers that listing has read.
 	damaged map[string]bool
 	// withoutCopies has the results of hasNoCopies, by the log index of the removal.
@@ -264,7 +266,7 @@ func (c *removalCheck) mayAdvance(ctx context.Context, row *metav1.RegionStore) 
 			newDamage = newDamage || !c.damaged[s.Region]
 		}
 	}
-	_, canRepair := c.usableStore(ctx, row)
+	source, canRepair := c.usableStore(ctx, row)
 	verifyAll := canRepair && len(c.Targets(ctx)) == 1 && started > c.verified // No second copy will remain.
 	if !newDamage && !verifyAll && started <= c.removal && time.Since(c.listed) < listingMaxAge {
 		return true, nil
@@ -273,13 +275,19 @@ func (c *removalCheck) mayAdvance(ctx context.Context, row *metav1.RegionStore) 
 		if s.Err != nil {
 			return false, storeError(s.Region, s.Err)
 		}
-		listing := Listing{Reader: c.watched[s.Region].limited, Damaged: verifyAll || damaged[s.Region]}
-		if _, err := c.dropMissingCopies(ctx, s, listing); err != nil {
+		var err error
+		if verifyAll { // A failed verification changes the name, because it may concern a layer that was already read.
+			err = c.verifyLastStore(ctx, s, source, fmt.Sprint(started, s.ID, damaged[s.Region]))
+		} else {
+			_, err = c.dropMissingCopies(ctx, s, Listing{Reader: c.watched[s.Region].limited, Damaged: damaged[s.Region]})
+		}
+		if err != nil {
 			return false, err
 		}
 	}
 	if verifyAll {
 		c.verified = started
+		clear(c.reads)
 	}
 	c.listed, c.removal, c.damaged = time.Now(), max(c.removal, started), damaged
 	return false, nil // The listing may have taken long, so the next call checks the other conditions again.

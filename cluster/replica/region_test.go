@@ -444,3 +444,16 @@ func TestAFillHasTheBandwidthOfItsTarget(t *testing.T) {
 		}
 	})
 }
+
+func TestARegionIsIsolatedOnlyIfAnotherAcceptsPushesWithoutItsStore(t *testing.T) {
+	withRegions(t, testTransit, "eu1 ap1", func(t *testing.T, c *testRegions) {
+		c.addAll()
+		for i, fault := range []*atomic.Bool{&c.regions["ap"].cutOff, &c.regions["ap"].silent, &c.regions["us"].silent} {
+			fault.Store(true)
+			time.Sleep(untilCopied)
+			if ap, eu := c.nodes["ap1"].Isolated(), c.nodes["eu1"].Isolated(); ap != (i == 1) || eu {
+				t.Errorf("step %d: ap: %t, eu: %t", i, ap, eu)
+			}
+		}
+	})
+}

@@ -25,7 +25,7 @@ func newRegionAdd(a *app) *cobra.Command {
 			if _, err := call(cmd.Context(), a, regionService.withTimeout(noTimeout), regionClient.AddRegions, req); err != nil {
 				return err
 			}
-			return a.showRegions(cmd.Context(), wait)
+			return a.showRegions(cmd.Context(), wait, wait > 0)
 		},
 	}
 	cmd.Flags().Var(newDurationFlag(&wait, 0), "wait", regionWaitUsage)

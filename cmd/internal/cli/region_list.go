@@ -13,6 +13,7 @@ import (
 
 	"github.com/pontoon-registry/pontoon/api/words"
 	"github.com/pontoon-registry/pontoon/cmd/verb"
+	"github.com/pontoon-registry/pontoon/meta/units"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 )
 
@@ -30,22 +31,33 @@ func newRegionList(a *app) *cobra.Command {
 			"  lost        declared lost, and refilled when an empty store replaces it, or after `pontoon region add`\n" +
 			"  UNUSABLE    the responding node cannot read it or cannot write to it",
 		Example: "  pontoon region list\n  pontoon region list --wait 1h", Args: exactArgs(0),
-		RunE: func(cmd *cobra.Command, _ []string) error { return a.showRegions(cmd.Context(), wait) },
+		RunE: func(cmd *cobra.Command, _ []string) error { return a.showRegions(cmd.Context(), wait, false) },
 	}
 	cmd.Flags().Var(newDurationFlag(&wait, 0), "wait", regionWaitUsage)
 	return cmd
 }
 
-// showRegions prints the stores. With a timeout, it first waits until they are settled.
-func (a *app) showRegions(ctx context.Context, timeout time.Duration) error {
+// showRegions prints the stores. With a timeout, it first waits until they are settled. failIfLost makes lost layers an error.
+func (a *app) showRegions(ctx context.Context, timeout time.Duration, failIfLost bool) error {
+	req := &adminv1.ListRegionsRequest{CountLost: timeout == 0} // Counting is too expensive for each poll.
 	for deadline := time.After(timeout); ; {
-		res, err := call(ctx, a, regionService, regionClient.ListRegions, &adminv1.ListRegionsRequest{})
+		res, err := call(ctx, a, regionService, regionClient.ListRegions, req)
 		retry := timeout > 0 && connect.CodeOf(err) == connect.CodeUnavailable // An election must not end the wait.
 		if err != nil && !retry {
 			return err
 		}
 		text := func(w io.Writer) { a.writeRegions(w, res) }
 		settled := err == nil && !slices.ContainsFunc(res.GetStores(), isUnsettled)
+		if settled && !req.GetCountLost() {
+			req.CountLost = true
+			continue
+		}
+		if settled && failIfLost && res.GetLostLayers() > 0 {
+			err := fmt.Errorf("the stores are filled, but no store has an intact copy of %s: if you have replaced a store, "+
+				"do NOT delete it: declare the new store lost, configure the old one, and add it again. `pontoon status` names the images",
+				units.Count(res.GetLostLayers(), "layer"))
+			return errors.Join(a.show(res, text), &exitError{exitConflict, err})
+		}
 		if settled || timeout == 0 {
 			return a.show(res, text)
 		}

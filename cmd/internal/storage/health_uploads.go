@@ -8,6 +8,7 @@ import (
 	"io"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/pontoon-registry/pontoon/blobs"
@@ -25,6 +26,9 @@ var errUploadFailed = errors.New("an upload has failed")
 // uploadHealth detects a store that throttles or stalls the writes of layers, although its markers respond. Pushes then prefer other
 // regions. Unlike storeHealth, it never makes a node unready, because all nodes may be throttled at once.
 type uploadHealth struct {
+	// copyFailed requests a test, because the source may have caused the failure of a copy.
+	copyFailed atomic.Bool
+
 	mu sync.Mutex // guards the fields below
 	// err and failed describe the last failure, and size is that of the largest failed upload.
 	err    error
@@ -57,11 +61,17 @@ func (h *uploadHealth) problem() error {
 	return h.err
 }
 
-// retestUploads writes an object next to the layers after a failed upload, so that no push has to test the store.
+// retestUploads writes an object next to the layers after a failed upload or copy, so that no push has to test the store.
 func (s *Store) retestUploads(ctx context.Context, epoch string) {
-	if s.uploads.problem() != nil && s.writeTestLayer(ctx, epoch, retestSize) == nil {
-		s.uploads.Observe(blobs.Call{Action: "finish", UploadSize: retestSize})
+	copyFailed := s.uploads.copyFailed.Swap(false)
+	if !copyFailed && s.uploads.problem() == nil {
+		return
 	}
+	err := s.writeTestLayer(ctx, epoch, retestSize)
+	if err != nil { // A rejection or a timeout counts too.
+		err = fmt.Errorf("%s: %w", err.Error(), blobs.ErrUnavailable)
+	}
+	s.uploads.Observe(blobs.Call{Action: "finish", UploadSize: retestSize, Err: err})
 }
 
 // writeTestLayer writes an object of size bytes next to the layers, and deletes it.

@@ -2,6 +2,7 @@ package storage
 
 import (
 	"context"
+	"io"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -30,5 +31,21 @@ func TestAFailedUploadCountsUntilAWriteSucceeds(t *testing.T) {
 				t.Errorf("%s remains", o.Key)
 			}
 		})
+	}
+}
+
+type rejectingKeys struct{}
+
+func (rejectingKeys) PutKey(context.Context, string, int64, io.Reader) error { return blobs.ErrNoRoom }
+
+func TestAFailedCopyCountsOnlyIfTheTargetRejectsLayers(t *testing.T) {
+	driver := mem.New(0)
+	for keys, counts := range map[blobs.KeyWriter]bool{driver: false, rejectingKeys{}: true} {
+		s := &Store{stack: stack{Blobs: driver}, Keys: keys, uploads: &uploadHealth{}}
+		s.uploads.copyFailed.Store(true)
+		s.retestUploads(t.Context(), "e0")
+		if err := s.uploads.problem(); (err != nil) != counts {
+			t.Errorf("%T: got %v", keys, err)
+		}
 	}
 }

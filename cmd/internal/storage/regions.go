@@ -3,6 +3,7 @@ package storage
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -54,6 +55,7 @@ func (m *Member) openRegions() {
 		Imported:       m.Inventory.ImportedInRegion,
 		HasBadLayers:   m.Inventory.regionHasBadLayers,
 		ProbeWrite:     probeWrite,
+		CopyFailed:     func(region string) { m.Stores.Regional[region].uploads.copyFailed.Store(true) },
 		RejectedWrite: func(region string) error {
 			s := m.Stores.Regional[region]
 			return cmp.Or(s.health.rejectedWrite(), s.uploads.problem())
@@ -147,4 +149,12 @@ func (m *Member) regionAdvice() string {
 		names = append(names, c.Name)
 	}
 	return " If this is the store of a new region, run `pontoon region add " + strings.Join(names, " ") + "`."
+}
+
+// CheckNotIsolated returns an error while clients should use another region, although this node serves the layers that it has.
+func (m *Member) CheckNotIsolated() error {
+	if m.Regions == nil || !m.Regions.Isolated() {
+		return nil
+	}
+	return errors.New("this node reaches no other region's store, and other regions do not reach its store: check the network")
 }

@@ -15,6 +15,7 @@ func (m *Member) openRegionalArchive(home blobs.Archive) blobs.Archive {
 			if s.Err == nil {
 				all = append(all, backup.Region{
 					Name: s.Region, ID: s.ID, Archive: s.Archive, Owns: m.Owner.RegionCheck(s.Region), ReadOnly: !s.Writable(),
+					Draining: !acceptsLayers(s),
 				})
 			}
 		}

@@ -22,7 +22,9 @@ const (
 )
 
 type ListRegionsRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Also set lost_layers, which reads the metadata of all layers.
+	CountLost     bool `protobuf:"varint,1,opt,name=count_lost,json=countLost,proto3" json:"count_lost,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -57,6 +59,13 @@ func (*ListRegionsRequest) Descriptor() ([]byte, []int) {
 	return file_pontoon_admin_v1_region_proto_rawDescGZIP(), []int{0}
 }
 
+func (x *ListRegionsRequest) GetCountLost() bool {
+	if x != nil {
+		return x.CountLost
+	}
+	return false
+}
+
 type ListRegionsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Ordered by region.
@@ -69,8 +78,10 @@ type ListRegionsResponse struct {
 	MoreSingleCopies bool `protobuf:"varint,4,opt,name=more_single_copies,json=moreSingleCopies,proto3" json:"more_single_copies,omitempty"`
 	// The layers that are imported in place. They are not copied until they are migrated.
 	ImportedLayers int64 `protobuf:"varint,5,opt,name=imported_layers,json=importedLayers,proto3" json:"imported_layers,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// The layers that images need, and that are marked as lost. It is 0 without count_lost.
+	LostLayers    int64 `protobuf:"varint,6,opt,name=lost_layers,json=lostLayers,proto3" json:"lost_layers,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ListRegionsResponse) Reset() {
@@ -134,6 +145,13 @@ func (x *ListRegionsResponse) GetMoreSingleCopies() bool {
 func (x *ListRegionsResponse) GetImportedLayers() int64 {
 	if x != nil {
 		return x.ImportedLayers
+	}
+	return 0
+}
+
+func (x *ListRegionsResponse) GetLostLayers() int64 {
+	if x != nil {
+		return x.LostLayers
 	}
 	return 0
 }
@@ -619,15 +637,19 @@ var File_pontoon_admin_v1_region_proto protoreflect.FileDescriptor
 
 const file_pontoon_admin_v1_region_proto_rawDesc = "" +
 	"\n" +
-	"\x1dpontoon/admin/v1/region.proto\x12\x10pontoon.admin.v1\"\x14\n" +
-	"\x12ListRegionsRequest\"\xf0\x01\n" +
+	"\x1dpontoon/admin/v1/region.proto\x12\x10pontoon.admin.v1\"3\n" +
+	"\x12ListRegionsRequest\x12\x1d\n" +
+	"\n" +
+	"count_lost\x18\x01 \x01(\bR\tcountLost\"\x91\x02\n" +
 	"\x13ListRegionsResponse\x125\n" +
 	"\x06stores\x18\x01 \x03(\v2\x1d.pontoon.admin.v1.RegionStoreR\x06stores\x12\x1d\n" +
 	"\n" +
 	"two_copies\x18\x02 \x01(\bR\ttwoCopies\x12,\n" +
 	"\x12single_copy_layers\x18\x03 \x01(\x03R\x10singleCopyLayers\x12,\n" +
 	"\x12more_single_copies\x18\x04 \x01(\bR\x10moreSingleCopies\x12'\n" +
-	"\x0fimported_layers\x18\x05 \x01(\x03R\x0eimportedLayers\"\xd3\x01\n" +
+	"\x0fimported_layers\x18\x05 \x01(\x03R\x0eimportedLayers\x12\x1f\n" +
+	"\vlost_layers\x18\x06 \x01(\x03R\n" +
+	"lostLayers\"\xd3\x01\n" +
 	"\vRegionStore\x12\x16\n" +
 	"\x06region\x18\x01 \x01(\tR\x06region\x12\x1a\n" +
 	"\blocation\x18\x02 \x01(\tR\blocation\x12\x14\n" +

@@ -30,8 +30,10 @@ type FetchRequest struct {
 	Offset *int64 `protobuf:"varint,3,opt,name=offset,proto3,oneof" json:"offset,omitempty"`
 	// If set, the layer relayed_key is copied to this region instead of the node's own. key is then empty, so that a node of an
 	// earlier release rejects the request.
-	RelayedTo     string `protobuf:"bytes,4,opt,name=relayed_to,json=relayedTo,proto3" json:"relayed_to,omitempty"`
-	RelayedKey    string `protobuf:"bytes,5,opt,name=relayed_key,json=relayedKey,proto3" json:"relayed_key,omitempty"`
+	RelayedTo  string `protobuf:"bytes,4,opt,name=relayed_to,json=relayedTo,proto3" json:"relayed_to,omitempty"`
+	RelayedKey string `protobuf:"bytes,5,opt,name=relayed_key,json=relayedKey,proto3" json:"relayed_key,omitempty"`
+	// If set, nothing is copied, and the response describes the store of this region. key is then empty.
+	CheckedRegion string `protobuf:"bytes,6,opt,name=checked_region,json=checkedRegion,proto3" json:"checked_region,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -101,12 +103,21 @@ func (x *FetchRequest) GetRelayedKey() string {
 	return ""
 }
 
+func (x *FetchRequest) GetCheckedRegion() string {
+	if x != nil {
+		return x.CheckedRegion
+	}
+	return ""
+}
+
 type FetchResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The next bytes of the layer.
 	Data []byte `protobuf:"bytes,1,opt,name=data,proto3" json:"data,omitempty"`
 	// The region's store has the layer.
-	Stored        bool `protobuf:"varint,2,opt,name=stored,proto3" json:"stored,omitempty"`
+	Stored bool `protobuf:"varint,2,opt,name=stored,proto3" json:"stored,omitempty"`
+	// The node cannot reach the store of checked_region, but can write to two others.
+	Isolated      bool `protobuf:"varint,3,opt,name=isolated,proto3" json:"isolated,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -155,11 +166,18 @@ func (x *FetchResponse) GetStored() bool {
 	return false
 }
 
+func (x *FetchResponse) GetIsolated() bool {
+	if x != nil {
+		return x.Isolated
+	}
+	return false
+}
+
 var File_pontoon_cluster_v1_region_proto protoreflect.FileDescriptor
 
 const file_pontoon_cluster_v1_region_proto_rawDesc = "" +
 	"\n" +
-	"\x1fpontoon/cluster/v1/region.proto\x12\x12pontoon.cluster.v1\"\x9e\x01\n" +
+	"\x1fpontoon/cluster/v1/region.proto\x12\x12pontoon.cluster.v1\"\xc5\x01\n" +
 	"\fFetchRequest\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12\x1b\n" +
@@ -167,11 +185,13 @@ const file_pontoon_cluster_v1_region_proto_rawDesc = "" +
 	"\n" +
 	"relayed_to\x18\x04 \x01(\tR\trelayedTo\x12\x1f\n" +
 	"\vrelayed_key\x18\x05 \x01(\tR\n" +
-	"relayedKeyB\t\n" +
-	"\a_offset\";\n" +
+	"relayedKey\x12%\n" +
+	"\x0echecked_region\x18\x06 \x01(\tR\rcheckedRegionB\t\n" +
+	"\a_offset\"W\n" +
 	"\rFetchResponse\x12\x12\n" +
 	"\x04data\x18\x01 \x01(\fR\x04data\x12\x16\n" +
-	"\x06stored\x18\x02 \x01(\bR\x06stored2a\n" +
+	"\x06stored\x18\x02 \x01(\bR\x06stored\x12\x1a\n" +
+	"\bisolated\x18\x03 \x01(\bR\bisolated2a\n" +
 	"\x11RegionCopyService\x12L\n" +
 	"\x05Fetch\x12 .pontoon.cluster.v1.FetchRequest\x1a!.pontoon.cluster.v1.FetchResponseBHZFgithub.com/pontoon-registry/pontoon/proto/pontoon/cluster/v1;clusterv1b\x06proto3"
 

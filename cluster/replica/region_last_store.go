@@ -1,0 +1,83 @@
+package replica
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+
+	"github.com/pontoon-registry/pontoon/blobs"
+	"github.com/pontoon-registry/pontoon/blobs/paced"
+	"github.com/pontoon-registry/pontoon/cluster/internal/job"
+)
+
+// readProgress lets the read of a whole store continue after an error or a change of leader.
+type readProgress struct {
+	checkpoints job.Checkpoints
+	// through is the last key of the finished pages. intact holds the keys of the other layers that were verified.
+	through string
+	intact  sync.Map
+	// equal holds the keys of the kept layers that have passed compareKept.
+	equal sync.Map
+}
+
+func (p *readProgress) needs(l ListedLayer) bool {
+	_, intact := p.intact.Load(l.Key)
+	return l.suspect || (l.Key > p.through && !intact)
+}
+
+func (p *readProgress) advance(ctx context.Context, key string) {
+	if key > p.through {
+		p.through = key
+		p.intact.Clear()
+		_ = p.checkpoints.Save(ctx, "", []byte(key)) // The next leader would only repeat some reads.
+	}
+}
+
+// verifyLastStore reads all layers in the only store that remains after the removal of source. It continues the read with the same name.
+func (c *removalCheck) verifyLastStore(ctx context.Context, last, source RegionStore, name string) error {
+	p := c.reads[name]
+	if p == nil {
+		checkpoints := job.Checkpoints{Ledger: c.cfg.Ledger, Actor: regionActor, Scope: "removal " + name}
+		p = &readProgress{checkpoints: checkpoints, through: string(checkpoints.Load(ctx, ""))}
+		c.reads[name] = p
+	}
+	listing := Listing{Reader: c.watched[last.Region].limited, Damaged: true, Needs: p.needs, progress: p}
+	if _, err := c.dropMissingCopies(ctx, last, listing); err != nil {
+		return err
+	}
+	return c.listKept(ctx, nil, func(l ListedLayer) error {
+		if _, equal := p.equal.Load(l.Key); equal {
+			return nil
+		}
+		err := c.compareKept(ctx, last, source, l.Layer)
+		if err == nil {
+			p.equal.Store(l.Key, true)
+		}
+		return err
+	})
+}
+
+// compareKept returns an error if two stores have different copies of a kept layer. Only a backup has its digest.
+func (r *Regions) compareKept(ctx context.Context, last, source RegionStore, l paced.Layer) (err error) {
+	if absent, err := isAbsent(ctx, source.Blobs, l); absent || err != nil {
+		return storeError(source.Region, err)
+	}
+	reader := r.watched[last.Region].limited
+	l.Digest, err = computeDigest(ctx, reader, source.Blobs, l)
+	if blobs.IsUnreadable(err) || errors.Is(err, blobs.ErrCorrupt) {
+		return nil
+	}
+	if err != nil {
+		return storeError(source.Region, err)
+	}
+	err = reader.Verify(ctx, last.Blobs, l)
+	if _, differs := errors.AsType[*paced.MismatchError](err); differs {
+		return fmt.Errorf("the regions %s and %s have different copies of %s, which older backups need: delete the damaged copy, "+
+			"or wait until those backups expire; see `pontoon backup verify --help` for --deep", last.Region, source.Region, l.Key)
+	}
+	if errors.Is(err, blobs.ErrNotFound) || errors.Is(err, blobs.ErrCorrupt) || blobs.IsUnreadable(err) {
+		err = reader.CopyKey(ctx, last.Keys, source.Blobs, l)
+	}
+	return storeError(last.Region, err)
+}
