@@ -14,7 +14,7 @@ import (
 // openNode opens the Raft node with its log and replicated state.
 func (r *registry) openNode(ctx context.Context) (err error) {
 	c := r.cfg.ForCluster(r.secrets.atStartup, r.metrics, r.log)
-	c.Settings.Security = r.settings.security()
+	c.Settings.Security = r.securitySettings()
 	c.Release, c.Seams, c.Tokens = r.process.Release, r.process.faults.Seams(), r.signedTokens()
 	c.Jobs = &r.jobs.health
 	c.CurrentUsers = func(ctx context.Context) *meta.KnownUsers { return r.auth.CurrentUsers(ctx) } // r.auth is set later

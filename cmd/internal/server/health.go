@@ -27,7 +27,7 @@ func (r *registry) openHealth(ctx context.Context) (err error) {
 	if r.isMember() {
 		store.Run = r.storage.CheckPrimaryStore
 		r.node.SetStoreCheck(func() error { return r.storage.CheckSameStore(context.WithoutCancel(ctx)) })
-		c.Node = nodeHealth{r.node, r.pause(), new(atomic.Bool)}
+		c.Node = nodeHealth{r.node, r.pause(), new(atomic.Bool), r.storage.CheckNotIsolated}
 		c.ServesPulls = func() bool { return r.node.ServesPulls() && r.pause().Expired() == nil }
 		c.Checks = append([]api.Check{store}, r.memberChecks()...)
 	} else {
@@ -81,6 +81,8 @@ type nodeHealth struct {
 	node      *cluster.Node
 	pause     *outdated.Guard
 	everReady *atomic.Bool
+	// checkRegion affects only the readiness for all requests, and not that for pulls.
+	checkRegion func() error
 }
 
 // Ready implements api.Node, and records whether the node has ever been ready. The node is also unready when its outdated
@@ -90,7 +92,7 @@ func (h nodeHealth) Ready(ctx context.Context) error {
 		return err
 	}
 	h.everReady.Store(true)
-	return h.pause.Ready(ctx)
+	return errors.Join(h.pause.Ready(ctx), h.checkRegion())
 }
 
 // Started reports whether the node has ever been ready, or is a new member that only waits to become a voter. That wait

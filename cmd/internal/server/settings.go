@@ -24,6 +24,8 @@ const (
 	settingsInterval = time.Minute
 	// settingsGrace is how long settings may differ before that is a problem. It leaves time for a rolling restart.
 	settingsGrace = 10 * time.Minute
+	// maxRotation is how long a node may trust several cluster secrets before that is a problem. A rotation can take 12 hours.
+	maxRotation = 24 * time.Hour
 )
 
 // settingsWatch tracks how the settings in use differ from the node's files and from other nodes.
@@ -64,12 +66,18 @@ func (w *settingsWatch) security() []*metav1.NamedSetting {
 	return w.source.First.Security()
 }
 
-// memberDifferences compares the settings of the members with each other, and with those that a failover has kept.
+// securitySettings returns the security settings of the configuration, and the IDs of the cluster secrets in their order.
+func (r *registry) securitySettings() []*metav1.NamedSetting {
+	secrets := &metav1.NamedSetting{Name: "the list of cluster secrets", Value: strings.Join(r.secrets.trust.SecretIDs(), ", ")}
+	return append(r.settings.security(), secrets)
+}
+
+// memberDifferences compares the settings of the members with each other, and with those that a restore or failover has kept.
 func (r *registry) memberDifferences(ctx context.Context) map[string]string {
 	found := r.doctor.SettingDifferences(ctx, membersToProto(r.node.Status(ctx).Members))
 	system, _ := r.node.System() // other checks report an unreadable state
 	if s := system.GetSettings(); s.GetInherited() {
-		found["failover"] = fmt.Sprintf("the former primary site was stricter than this configuration, and its rules stay in force: "+
+		found["failover"] = fmt.Sprintf("the former cluster was stricter than this configuration, and its rules stay in force: "+
 			"on all nodes, set auth.local.requiretotp to %s, auth.local.disabled to %t, projects.forbidpublic to %t "+
 			"and projects.forbidanonymouspush to %t, and restart them. A second restart can then relax these settings",
 			s.GetRequireTotp(), s.GetLocalDisabled(), s.GetForbidPublic(), s.GetForbidAnonymousPush())
@@ -113,8 +121,14 @@ func (r *registry) recordSettings(ctx context.Context, term uint64) error {
 
 // watchOwnSettings is the job that compares the settings in use with the node's files and, on a standby, with the primary site.
 func (r *registry) watchOwnSettings(ctx context.Context) error {
+	hadOneSecret := time.Now()
 	return r.settings.watch(ctx, func(ctx context.Context) map[string]string {
 		found := r.primaryDifferences(ctx)
+		if len(r.secrets.trust.SecretIDs()) == 1 {
+			hadOneSecret = time.Now()
+		} else if time.Since(hadOneSecret) > maxRotation {
+			found["rotation"] = "this node has trusted several cluster secrets for a day: finish the rotation; see `pontoon cluster trust`"
+		}
 		if changed := r.settings.needRestart.Load(); changed != nil && len(*changed) > 0 {
 			found["restart"] = doctor.RestartAdvice(*changed)
 		}
@@ -158,7 +172,7 @@ func differenceAdvice(setting string) string {
 // comparedSettings returns the security settings and the digest of the htpasswd entries. The digest's name identifies its key, so that
 // sites do not compare it in the middle of a rotation of the cluster secret.
 func (r *registry) comparedSettings() []*metav1.NamedSetting {
-	settings := r.settings.security()
+	settings := r.securitySettings()
 	if !r.cfg.Auth.Has("htpasswd") {
 		return settings
 	}

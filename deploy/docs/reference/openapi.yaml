@@ -7096,6 +7096,10 @@ components:
           items: {$ref: '#/components/schemas/pontoon.admin.v1.ProjectQuota'}
     pontoon.admin.v1.ListRegionsRequest:
       type: object
+      properties:
+        countLost:
+          type: boolean
+          description: Also set lost_layers, which reads the metadata of all layers.
     pontoon.admin.v1.ListRegionsResponse:
       type: object
       properties:
@@ -7103,6 +7107,10 @@ components:
           type: string
           format: int64
           description: The layers that are imported in place. They are not copied until they are migrated.
+        lostLayers:
+          type: string
+          format: int64
+          description: The layers that images need, and that are marked as lost. It is 0 without count_lost.
         moreSingleCopies:
           type: boolean
           description: True if there may be more such layers, because fewer than two usable stores are nearly complete.
