@@ -6,9 +6,8 @@ import (
 	"fmt"
 	"log/slog"
 	"runtime/debug"
+	"sync"
 	"time"
-
-	"golang.org/x/sync/errgroup"
 
 	"github.com/pontoon-registry/pontoon/cluster/internal/job"
 	"github.com/pontoon-registry/pontoon/cluster/ledger"
@@ -31,6 +30,8 @@ type leaderLoop struct {
 	elections     *elections
 	term          *leaderTerm
 	jobs          []Duty
+	// running has the jobs of all terms.
+	running sync.WaitGroup
 }
 
 const (
@@ -50,7 +51,7 @@ type Leadership struct {
 // Duty is a job that runs only on the leader. Run is called after the term's OpenTerm command is applied. It must return
 // promptly when ctx ends, which happens when the leadership ends. A job resumes from the replicated state, and all its
 // effects are proposals (CLUSTER-3). An error or panic is logged, and Run is retried with backoff. Returning nil ends the
-// job for this term.
+// job for this term. On one node, calls of Run never overlap, but another job of an earlier term may still be returning.
 type Duty struct {
 	Name string
 	Run  func(ctx context.Context, l Leadership) error
@@ -61,10 +62,14 @@ var errLeadershipLost = errors.New("this node is no longer the leader")
 
 // run waits for this node to be elected and leads each term that it wins:
 //
-//	follower ─elected─► open the term ─► run jobs ─term ends─► stop jobs ─► follower
+//	follower ─elected─► open the term ─► run jobs ─term ends─► cancel jobs ─► follower
 func (l *leaderLoop) run(ctx context.Context) error {
 	if err := l.elections.load(l.cfg.DataDir); err != nil {
 		l.log.Warn("failed to load the election history; the status omits elections that this node won before it started", "error", err)
+	}
+	defer l.running.Wait()
+	for i, d := range l.jobs {
+		l.jobs[i] = serialize(d)
 	}
 	for ctx.Err() == nil {
 		next := l.leaderChanges.next()
@@ -83,7 +88,24 @@ func (l *leaderLoop) run(ctx context.Context) error {
 	return nil
 }
 
-// leadTerm opens the term, runs the leader jobs, and returns when the term and all jobs have ended.
+// serialize makes each run of a job wait until the previous run has returned. A job that waits for long is reported as overdue.
+func serialize(d Duty) Duty {
+	turn := make(chan struct{}, 1)
+	return Duty{Name: d.Name, Run: func(ctx context.Context, l Leadership) error {
+		select {
+		case turn <- struct{}{}:
+			defer func() { <-turn }()
+		case <-ctx.Done():
+		}
+		if ctx.Err() != nil {
+			return context.Cause(ctx)
+		}
+		return d.Run(ctx, l)
+	}}
+}
+
+// leadTerm opens the term, starts the leader jobs, and cancels them when the term ends. It does not wait for them, because a job
+// that is blocked in a system call would keep this node from opening its next term.
 func (l *leaderLoop) leadTerm(ctx context.Context, term uint64) error {
 	o, err := l.openTerm(term)
 	if err != nil {
@@ -97,22 +119,21 @@ func (l *leaderLoop) leadTerm(ctx context.Context, term uint64) error {
 		"term", term, "cause", cause, "before", l.pulse.Before(), "silence", silent.Round(time.Millisecond))
 	defer l.log.Info("this node is no longer the leader", "term", term)
 
+	var saving sync.WaitGroup
+	defer saving.Wait()
 	ctx, end := context.WithCancelCause(ctx)
 	defer end(errLeadershipLost)
-	var g errgroup.Group
-	g.Go(func() error {
+	saving.Go(func() {
 		if err := l.elections.save(l.cfg.DataDir); err != nil {
 			l.log.Warn("failed to save the election history; the status will omit this election after a restart", "error", err)
 		}
-		return nil
 	})
 	for _, d := range l.jobs {
-		g.Go(func() error { l.runJob(ctx, d, Leadership{Term: term}); return nil })
+		l.running.Go(func() { l.runJob(ctx, d, Leadership{Term: term}) })
 	}
 	l.awaitTermEnd(ctx, term)
-	l.term.opened.Store(nil) // before waiting for the jobs, so that a slow job cannot keep the term open
-	end(errLeadershipLost)
-	return g.Wait()
+	l.term.opened.Store(nil)
+	return nil
 }
 
 func (l *leaderLoop) awaitTermEnd(ctx context.Context, term uint64) {
@@ -180,7 +201,7 @@ func clusterClock(state *meta.State) (clock int64, fresh bool, err error) {
 // runJob runs a leader job, with retries, until it succeeds or ctx ends.
 func (l *leaderLoop) runJob(ctx context.Context, d Duty, leadership Leadership) {
 	backoff := job.Backoff{Initial: l.cfg.scaleInterval(jobRetryInitial), Max: jobRetryMax}
-	for wait := backoff.Initial; ; wait = backoff.Next(wait) {
+	for wait := backoff.Initial; ctx.Err() == nil; wait = backoff.Next(wait) {
 		err := l.cfg.Jobs.Run(ctx, d.Name, true, func(ctx context.Context) error { return runRecovering(ctx, d, leadership) })
 		if err == nil || ctx.Err() != nil {
 			return

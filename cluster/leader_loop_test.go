@@ -152,3 +152,34 @@ func TestALockIsRenewedAndDiesWithoutAQuorum(t *testing.T) {
 		})
 	})
 }
+
+//test:race
+func TestBlockedLeaderJobDelaysOnlyItsOwnNextRun(t *testing.T) {
+	t.Parallel()
+	simulated(t, func(t testing.TB) {
+		blocked, unblock := context.WithCancel(t.Context())
+		defer unblock()
+		var runs atomic.Int64
+		nodes, _ := formWith(t, 3, &testMark{}, func(int, *Config) {}, func(n *Node) {
+			n.Lead(Duty{Name: "blocked", Run: func(context.Context, Leadership) error {
+				runs.Add(1)
+				<-blocked.Done()
+				return nil
+			}})
+		})
+		for range len(nodes) + 1 {
+			leader, _ := leaderOf(t, nodes)
+			if err := leader.StepDown(t.Context()); err != nil {
+				t.Fatal(err)
+			}
+			<-time.After(time.Second)
+			mustWrite(t, leader, putNode("x", "a:1"))
+		}
+		before := runs.Load()
+		unblock()
+		<-time.After(time.Second)
+		if before > int64(len(nodes)) || runs.Load() > before+1 {
+			t.Errorf("the job started %d times while it was blocked, and %d times in all", before, runs.Load())
+		}
+	})
+}
