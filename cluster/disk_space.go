@@ -1,9 +1,11 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -30,6 +32,10 @@ type spaceWatch struct {
 	space    *disk.Space
 	dirWatch *dataDirWatch
 	transfer *leadershipTransfer
+	health   *memberHealth
+	// leaderIsLow is true while both this node and the leader are low on space. leaderChecked is the time of the last query.
+	leaderIsLow   atomic.Bool
+	leaderChecked time.Time
 	// callbacks are called after each check.
 	callbacks []func(free int64)
 }
@@ -53,12 +59,16 @@ func (s *spaceWatch) run(ctx context.Context) error {
 			s.log.Info("disk space is available again: this node resumes normal operation")
 		case level > previous:
 			raftState := map[bool]string{true: "out", false: "follows"}[level == disk.Full]
-			s.log.Error("low disk space: this node is not ready, and becomes leader only if no other node can",
+			s.log.Error("low disk space: this node is not ready and does not lead, unless all voters are low on space",
 				"error", s.space.Low(), "raft", raftState)
 		}
 		previous = level
 		if _, isLeader := s.raft.isLeader(); isLeader && level > disk.Roomy {
 			s.transferLeadership(ctx)
+		}
+		s.checkLeader(ctx)
+		if s.staysReady() {
+			err = cmp.Or(err, s.space.Low()) // Ready does not report it.
 		}
 		next := lowSpaceInterval
 		if level == disk.Roomy {
@@ -68,6 +78,28 @@ func (s *spaceWatch) run(ctx context.Context) error {
 			return nil
 		}
 	}
+}
+
+// staysReady reports whether this node is ready although it is low on space. A leader that is low too has found no voter with
+// space, so a load balancer would have no node left for pulls.
+func (s *spaceWatch) staysReady() bool { return s.leaderIsLow.Load() && s.space.OnlyLow() }
+
+// checkLeader updates leaderIsLow. The previous result remains in effect during an election.
+func (s *spaceWatch) checkLeader(ctx context.Context) {
+	if !s.space.OnlyLow() {
+		s.leaderIsLow.Store(false)
+		return
+	}
+	_, leader := s.raft.current().LeaderWithID()
+	if leader == "" || time.Since(s.leaderChecked) < s.cfg.scaleInterval(spaceInterval) {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
+	defer cancel()
+	if h, err := s.health.fetch(ctx, string(leader)); err == nil {
+		s.leaderIsLow.Store(h.GetLowOnSpace())
+	}
+	s.leaderChecked = time.Now()
 }
 
 // check measures and returns the space level, which is valid even with an error. It logs an error only if it differs from lastWarning.

@@ -323,7 +323,7 @@ func TestReadsWorkWhenAllDisksAreLow(t *testing.T) {
 			eventually(t, "write", func() error {
 				ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 				defer cancel()
-				_, err := nodes[0].Propose(ctx, putNode("x", "a:1"))
+				_, err := nodes[0].Propose(ctx, ordinaryWrite())
 				if err == nil {
 					t.Fatal("a cluster whose disks are all low takes a write")
 				}
@@ -422,13 +422,11 @@ func TestSingleLowSpaceNodeIsReadOnly(t *testing.T) {
 		mustWrite(t, n, putNode("x", "a:1"))
 		for _, low := range []int64{80, 1} {
 			free.Store(low * mib)
-			eventually(t, "unready", func() error {
-				if n.Ready(t.Context()) == nil {
-					return errors.New("ready")
-				}
-				return nil
-			})
-			if _, err := n.Propose(t.Context(), putNode("x", "b:1")); !refusal.IsUnavailable(err) || !strings.Contains(err.Error(), "disk full") {
+			<-time.After(2 * spaceInterval)
+			if err := n.Ready(t.Context()); (err == nil) != (low == 80) {
+				t.Errorf("%d MiB free: Ready returns %v", low, err)
+			}
+			if _, err := n.Propose(t.Context(), ordinaryWrite()); !refusal.IsUnavailable(err) || !strings.Contains(err.Error(), "disk full") {
 				t.Errorf("%d MiB free: a write gives %v", low, err)
 			}
 			if at, err := addressOf(t.Context(), n, "x"); err != nil || at != "a:1" {

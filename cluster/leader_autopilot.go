@@ -74,6 +74,8 @@ type autopilotDelegate struct {
 	lastStats map[string]autopilot.ServerStats
 	// leaving holds whether each member reported in its last response that it is leaving.
 	leaving map[string]bool
+	// lacksStore holds whether each member reported in its last response that it cannot use the layer store.
+	lacksStore map[string]bool
 	// lowSince has the members that were low on disk space in their last response, and when they first reported that.
 	lowSince map[string]time.Time
 	// order lists the members in configuration order, which is the order in which they joined.
@@ -93,6 +95,7 @@ func (v *voterJob) run(ctx context.Context, l Leadership) error {
 		lastOutage:  map[string]time.Time{},
 		lastStats:   map[string]autopilot.ServerStats{},
 		leaving:     map[string]bool{},
+		lacksStore:  map[string]bool{},
 		lowSince:    map[string]time.Time{},
 		tolerance:   -1,
 	}
@@ -167,6 +170,7 @@ func (d *autopilotDelegate) syncMembers(c raft.Configuration) {
 	maps.DeleteFunc(d.lastOutage, func(id string, _ time.Time) bool { return lastContact[id].IsZero() })
 	maps.DeleteFunc(d.lowSince, func(id string, _ time.Time) bool { return lastContact[id].IsZero() })
 	maps.DeleteFunc(d.leaving, func(id string, _ bool) bool { return lastContact[id].IsZero() })
+	maps.DeleteFunc(d.lacksStore, func(id string, _ bool) bool { return lastContact[id].IsZero() })
 	maps.DeleteFunc(d.lastStats, func(id string, _ autopilot.ServerStats) bool { _, member := lastContact[id]; return !member })
 }
 
@@ -220,7 +224,7 @@ func (d *autopilotDelegate) fetchStats(ctx context.Context, id string) (stats *a
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.lastContact[id], d.lastStats[id] = time.Now(), s
-	d.leaving[id] = h.GetLeaving()
+	d.leaving[id], d.lacksStore[id] = h.GetLeaving(), h.GetLacksStore()
 	if h.GetLowOnSpace() {
 		d.lowSince[id] = cmp.Or(d.lowSince[id], time.Now())
 		delete(d.lastStats, id) // heartbeats do not show when space is available again
@@ -235,6 +239,9 @@ func (d *autopilotDelegate) fetchStats(ctx context.Context, id string) (stats *a
 func (d *autopilotDelegate) cachedStats(id string) *autopilot.ServerStats {
 	if d.host == nil || id == d.id || d.isLeaving(id) {
 		return nil
+	}
+	if suffrage, _ := suffrageOf(d.raft.configuration(), id); suffrage != raft.Voter {
+		return nil // a promotion depends on the store, which heartbeats do not show
 	}
 	lastContact := d.host.Raft().Heard(d.term, id)
 	d.mu.Lock()
@@ -252,6 +259,14 @@ func (d *autopilotDelegate) isLeaving(id string) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.leaving[id]
+}
+
+// lacksLeadersStore reports whether the member cannot use the layer store although the leader can.
+func (d *autopilotDelegate) lacksLeadersStore(id string) bool {
+	d.mu.Lock()
+	lacks := d.lacksStore[id] && !d.lacksStore[d.id]
+	d.mu.Unlock()
+	return lacks && !d.roster.mayAwaitStore(id)
 }
 
 // lowOnSpace reports whether the member is low on disk space, and whether that has lasted long enough to replace it as a voter.
@@ -321,17 +336,20 @@ func (d *autopilotDelegate) candidates(s *autopilot.State) []candidate {
 		// does not increase the quorum size, and until it is given the cluster tolerates one failure less.
 		wait = 0
 	}
+	// Even without the store, a founder or a third voter protects the quorum.
+	needsAnyVoter := len(s.Voters) < d.bootstrapSize() || activeVoters == minTolerantVoters-1
 	var all []candidate
 	regions := d.roster.regions()
 	for id, m := range s.Servers {
 		low, replaceable := d.lowOnSpace(string(id))
+		useful := needsAnyVoter || !d.lacksLeadersStore(string(id))
 		all = append(all, candidate{
 			id:         string(id),
 			region:     regions[string(id)],
 			voter:      m.HasVotingRights(),
 			leader:     m.State == autopilot.RaftLeader,
 			healthy:    m.Health.Healthy && !low,
-			ready:      m.Health.IsStable(now, wait) && !low && !d.isLeaving(string(id)),
+			ready:      m.Health.IsStable(now, wait) && useful && !low && !d.isLeaving(string(id)),
 			dead:       d.isDead(string(id)) || replaceable,
 			responds:   m.Stats.LastContact >= 0,
 			expired:    d.isDead(string(id)) && d.health.absences.exceeds(string(id), d.cfg.DeadForget),

@@ -110,3 +110,47 @@ func TestNodeWithoutTheStoreReplacesNeitherAVoterNorTheLeader(t *testing.T) {
 		}
 	})
 }
+
+func TestLeaveDoesNotRelyOnVotersWithoutTheStore(t *testing.T) {
+	withFleet(t, func(t testing.TB, f fleet) {
+		nodes, lacking := formWithStores(f, 4)
+		f.settle()
+		leader, followers := leaderOf(t, nodes[:3])
+		lacking.Store(followers[0].id, true)
+		lacking.Store(followers[1].id, true)
+		if _, err := leader.removal.plan(t.Context(), leader.id, false); err == nil {
+			t.Error("the only voter with the store may leave")
+		}
+		if _, err := leader.removal.plan(t.Context(), followers[0].id, false); err != nil {
+			t.Errorf("a voter without the store cannot be replaced: %v", err)
+		}
+	})
+}
+
+func TestNodesWithoutTheStoreAreNotPromoted(t *testing.T) {
+	withFleet(t, func(t testing.TB, f fleet) {
+		nodes, _ := formWith(t, 3, f.mark, func(_ int, c *Config) { c.Voters = 5 }, func(*Node) {})
+		mounted, mount := context.WithCancel(t.Context())
+		defer mount()
+		check := func() error {
+			if mounted.Err() == nil {
+				return errors.New("no store")
+			}
+			return nil
+		}
+		for range 2 {
+			cfg := testConfig(t, f.mark)
+			_, gossip := nodes[0].Addresses()
+			cfg.Name, cfg.Join, cfg.Voters = randomID(), []string{gossip}, 5
+			n, err := startWith(t, cfg, func(n *Node) { n.SetStoreCheck(check) })
+			if err != nil {
+				t.Fatal(err)
+			}
+			nodes = append(nodes, n)
+		}
+		<-time.After(2 * stabilizationTime)
+		wantVoters(t, nodes[:3]...)
+		mount()
+		awaitMembers(t, nodes, nil)
+	})
+}

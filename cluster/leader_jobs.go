@@ -33,8 +33,8 @@ func (c *clockJob) run(ctx context.Context, _ Leadership) error {
 	longest := min(maxClockLag, max(minClockLag, time.Duration(c.cfg.Settings.GetGrace()/4)))
 	return every(ctx, longest/4, func(ctx context.Context) error {
 		now, _, err := c.term.stamp()
-		if err != nil {
-			return nil // no longer the leader, so ctx ends soon
+		if err != nil || c.term.space.Low() != nil {
+			return nil // this node accepts no writes
 		}
 		v := c.state.View()
 		behind := time.Duration(now - v.ClusterTime())

@@ -6,12 +6,14 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/pontoon-registry/pontoon/cluster/disk"
 	"github.com/pontoon-registry/pontoon/cluster/ledger"
 	"github.com/pontoon-registry/pontoon/cluster/raftlog"
 	"github.com/pontoon-registry/pontoon/cluster/refusal"
 	"github.com/pontoon-registry/pontoon/meta"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
 // leaderTerm tracks the term that this node leads, and provides the leader's timestamps and read index. They are
@@ -47,10 +49,29 @@ func (t *leaderTerm) stamp() (clusterTime, wallTime int64, err error) {
 	if term, isLeader := t.raft.isLeader(); o == nil || !isLeader || term != o.term {
 		return 0, 0, refusal.Unavailable("node %s is not the leader, or was only just elected", t.id)
 	}
-	if err := t.space.Low(); err != nil {
-		return 0, 0, refusal.Unavailable("node %s is the leader but does not accept writes: %v", t.id, err)
-	}
 	return o.base + int64(time.Since(o.since)), t.cfg.Now().UnixNano(), nil
+}
+
+// checkSpace rejects an encoded command while disk space is low. Until the disk is full, it accepts the commands that replace a node.
+func (t *leaderTerm) checkSpace(command []byte) error {
+	err := t.space.Low()
+	if err == nil || (t.space.OnlyLow() && changesMembership(command)) {
+		return nil
+	}
+	return refusal.Unavailable("node %s is the leader but does not accept writes: %v", t.id, err)
+}
+
+func changesMembership(command []byte) bool {
+	var c metav1.Command
+	if proto.Unmarshal(command, &c) != nil {
+		return false
+	}
+	switch c.GetKind().(type) {
+	case *metav1.Command_PutNode, *metav1.Command_RemoveNode, *metav1.Command_RegisterOrigin,
+		*metav1.Command_CreateJoinToken, *metav1.Command_RedeemJoinToken, *metav1.Command_RevokeJoinToken:
+		return true
+	}
+	return false
 }
 
 // entryTerm returns the term of an applied entry if it belongs to the term that this node now leads, and 0 otherwise.

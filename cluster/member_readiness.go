@@ -143,7 +143,8 @@ func (j *joinReadiness) memberViews(ctx context.Context) ([]memberView, uint64) 
 	for _, s := range config.Servers {
 		id := string(s.ID)
 		m := byID[id]
-		if m.leaving && s.Suffrage != raft.Voter {
+		lacksStore := m.lacksStore && id != j.id && !j.roster.mayAwaitStore(id)
+		if (m.leaving || lacksStore) && s.Suffrage != raft.Voter {
 			continue // it will not be promoted
 		}
 		all = append(all, memberView{

@@ -108,7 +108,10 @@ func (r *removal) plan(ctx context.Context, id string, force bool) (spare string
 	var promoted Member
 	voter := false
 	regions := r.roster.regions()
-	for _, m := range r.health.membersWithin(ctx, r.id, healthTimeout) {
+	members := r.health.membersWithin(ctx, r.id, healthTimeout)
+	// Voters without the store cannot take over from a member that serves layers. They prevent no other removal.
+	servesLayers := slices.ContainsFunc(members, func(m Member) bool { return m.GetId() == id && m.isHealthy() && !m.lacksStore })
+	for _, m := range members {
 		isTarget, ok := m.GetId() == id, m.isHealthy()
 		switch {
 		case !m.Voter && !isTarget && ok && !m.leaving && !m.lacksStore:
@@ -118,7 +121,7 @@ func (r *removal) plan(ctx context.Context, id string, force bool) (spare string
 			}
 		case m.Voter:
 			all, voter = all+1, voter || isTarget
-			if ok {
+			if ok && (!m.lacksStore || !servesLayers) {
 				healthy = append(healthy, m)
 			}
 		}
@@ -169,8 +172,8 @@ func checkRemoval(id string, before, left, healthy int, force bool) error {
 	case left == 0:
 		return reject("node %s is the last voter and cannot be removed; to shut the cluster down, stop its nodes", id)
 	case after < 0 && !force:
-		return reject("without node %s only %d of %d voters are reachable from each other and have disk space, fewer than a majority: "+
-			"writes would stop; repair the others first, or force the removal", id, healthy, left).See("force")
+		return reject("without node %s only %d of %d voters are reachable from each other and have disk space and the layer store, "+
+			"fewer than a majority: writes would stop; repair the others first, or force the removal", id, healthy, left).See("force")
 	case before > 0 && after == 0 && !force:
 		return reject("without node %s the cluster tolerates no further voter failure (%d voters are left): "+
 			"add another node first, or force the removal", id, left).See("force")

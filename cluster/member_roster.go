@@ -53,6 +53,14 @@ func (r *roster) node(id string) (*metav1.Node, error) {
 	return v.Node(id)
 }
 
+// mayAwaitStore reports whether a member may lack the store only because its region has not been added yet.
+func (r *roster) mayAwaitStore(id string) bool {
+	v := r.state.View()
+	defer v.Close()
+	m, err := v.Node(id)
+	return err == nil && m.GetRegion() != "" && v.RegionStores().Named(m.GetRegion()) == nil
+}
+
 // lookupID returns the ID of the member with the given ID or unique name.
 func (r *roster) lookupID(name string) (string, error) {
 	var found []string

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/pontoon-registry/pontoon/meta"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
 // The free bytes of a disk in formWithDisks.
@@ -103,4 +104,38 @@ func TestSpareReplacesADeadVoterBeforeAVoterWithLittleSpace(t *testing.T) {
 		<-time.After(leader.cfg.DeadReplace)
 		wantVoters(t, leader, low, spare)
 	})
+}
+
+func TestNodesStayReadyWhenAllAreLowOnSpace(t *testing.T) {
+	t.Parallel()
+	simulated(t, func(t testing.TB) {
+		nodes, setFree := formWithDisks(t, 3, 0)
+		setFree(lowDisk, nodes...)
+		for _, n := range nodes {
+			eventually(t, "ready", func() error { return n.Ready(t.Context()) })
+		}
+		setFree(roomyDisk, nodes[0])
+		<-time.After(lowSpaceTransferTimeout)
+		if nodes[1].Ready(t.Context()) == nil || nodes[2].Ready(t.Context()) == nil {
+			t.Error("a node that is low on space is ready, although another has space")
+		}
+	})
+}
+
+func TestNodeWithSpaceJoinsWhenAllAreLowOnSpace(t *testing.T) {
+	t.Parallel()
+	simulated(t, func(t testing.TB) {
+		nodes, setFree := formWithDisks(t, 3, 0)
+		setFree(lowDisk, nodes...)
+		joiner := startJoining(t, nodes[0], asIs)
+		eventually(t, "writes resume", func() error {
+			_, err := joiner.Propose(t.Context(), ordinaryWrite())
+			return err
+		})
+	})
+}
+
+// ordinaryWrite returns a command that does not change the membership.
+func ordinaryWrite() *metav1.Command {
+	return systemCommand("", &metav1.Command{Kind: &metav1.Command_TrimEvents{TrimEvents: &metav1.TrimEvents{Limit: 1}}})
 }

@@ -21,6 +21,7 @@ func (h *memberHealth) describeFailure(id string, err error) string {
 	}
 	text := err.Error()
 	for _, reason := range []struct{ part, text string }{
+		{"certificate has expired", "%s has a certificate that has expired or is not yet valid: check cluster.tls and the clocks"},
 		{"certificate", "%s has a different cluster secret or CA (cluster.secretfile, cluster.tls)"},
 		{"identify peer", "%s now belongs to another node, or presents another node's certificate"},
 		{"connection refused", "%s refuses connections: the node is down, or a firewall blocks it"},

@@ -142,7 +142,7 @@ func (n *Node) Ready(context.Context) error {
 	if err := n.gate.checkWritable(); err != nil {
 		return fmt.Errorf("not ready: %w", err)
 	}
-	if err := n.space.Low(); err != nil {
+	if err := n.space.Low(); err != nil && !n.spaceWatch.staysReady() {
 		return fmt.Errorf("not ready: %w", err)
 	}
 	if err := n.integrity.checkNotDiverged(); err != nil {

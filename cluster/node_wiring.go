@@ -41,7 +41,7 @@ func (n *Node) assembleLedger(cfg *Config) {
 	n.learner = &commitLearner{applied: n.applied, logs: n.logs, host: n.host,
 		pending: make(chan transport.Commit, maxPendingCommits)}
 	n.ledger = ledger.New(ledger.Config{NodeID: n.id, BootID: n.boot, Leaders: n.leaders, Peer: n.peers.client,
-		Apply: n.raft.apply, Stamp: n.term.stamp, Permit: n.upgrade.permit, Wait: n.state.Wait,
+		Apply: n.raft.apply, Stamp: n.term.stamp, Admit: n.term.checkSpace, Permit: n.upgrade.permit, Wait: n.state.Wait,
 		OwnIndex: n.term.readIndex, Term: func() uint64 { return n.raft.current().CurrentTerm() },
 		Learn: n.learner.learn, Hold: cfg.Hold, Metrics: cfg.Metrics, Tracer: cfg.Tracer})
 	n.reader = &stateReader{cfg: cfg, state: n.state, applied: n.applied, index: n.ledger.Index, fresh: n.fresh,
@@ -81,7 +81,7 @@ func (n *Node) assembleDisk(cfg *Config) {
 	n.dirWatch = &dataDirWatch{id: n.id, cfg: cfg, log: n.log, dir: n.dir, stores: n.stores, disk: n.disk,
 		space: n.space, raft: n.raft, roster: n.roster, transfer: n.transfer}
 	n.spaceWatch = &spaceWatch{cfg: cfg, log: n.log, raft: n.raft, disk: n.disk, space: n.space,
-		dirWatch: n.dirWatch, transfer: n.transfer}
+		dirWatch: n.dirWatch, transfer: n.transfer, health: n.health}
 	applying := make(chan struct{}, 1)
 	n.lifecycle = &raftLifecycle{id: n.id, cfg: cfg, log: n.log, raft: n.raft, state: n.state, logs: n.logs,
 		outgoing: n.outgoing, space: n.space, fatal: n.fatal, host: n.host, applying: applying}

@@ -16,7 +16,7 @@ import (
 // The level depends on the usable space, which is the free space minus the part of the ballast that is missing:
 //
 //	Roomy  normal operation
-//	Low    below MinFree: the node is unready and leads only if no other node can; it still follows and serves reads
+//	Low    below MinFree: the node leads and is ready only if no voter has space; it still follows and serves reads
 //	Full   below MinFree/4: the node stops voting and leading before a write of its term fails, which would make Raft panic
 //
 // The level returns to Roomy only when the usable space reaches 5/4 of MinFree.
@@ -171,6 +171,13 @@ func (s *Space) Low() error {
 		return s.lost
 	}
 	return s.last.Err()
+}
+
+// OnlyLow reports whether the level is Low and the data directory is intact, so that the node can still write its log.
+func (s *Space) OnlyLow() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.lost == nil && s.last.Level == Low
 }
 
 // Take records that the data directory no longer belongs to this node. Low returns err from then on.

@@ -3,6 +3,7 @@ package ledger
 import (
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -62,8 +63,24 @@ func (c *committer) dispatch(ctx context.Context) error {
 			finishAll(calls, outcome{err: err})
 			continue
 		}
+		calls = slices.DeleteFunc(calls, c.rejectUnlessAdmitted)
+		if len(calls) == 0 {
+			continue
+		}
 		c.inFlight <- group{calls: calls, future: c.Apply(encodeGroup(clusterTime, wallTime, calls), EnqueueTimeout)}
 	}
+}
+
+// rejectUnlessAdmitted finishes a call that Admit rejects, and reports whether it did.
+func (c *committer) rejectUnlessAdmitted(queued *call) bool {
+	if c.Admit == nil {
+		return false
+	}
+	err := c.Admit(queued.command)
+	if err != nil {
+		queued.done <- outcome{err: err}
+	}
+	return err != nil
 }
 
 // complete delivers the outcomes of each group once its entry is applied or has failed. It returns after dispatch has

@@ -38,6 +38,8 @@ type Config struct {
 	Apply func(entry []byte, timeout time.Duration) raft.ApplyFuture
 	// Stamp returns the cluster time and wall time for a new entry. It fails unless this node leads an opened term.
 	Stamp func() (clusterTime, wallTime int64, err error)
+	// Admit rejects an encoded command that this leader cannot append now. Unlike after Permit, the proposer retries. It may be nil.
+	Admit func(command []byte) error
 	// Permit rejects commands that the leader must not append, such as those newer than the cluster's version (META-7).
 	Permit func(*metav1.Command) error
 	// Wait blocks until the local state has reached index.

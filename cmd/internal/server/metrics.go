@@ -74,7 +74,7 @@ func (r *registry) nodeStats() metrics.NodeStats {
 		Panics:            s.Panics,
 		LeaderSilence:     r.node.Silence(),
 		Voters:            countVoters(s),
-		FailureTolerance:  r.toleranceWithLinks(context.WithoutCancel(ctx), s), // BrokenLinks has a longer timeout.
+		FailureTolerance:  r.failureTolerance(context.WithoutCancel(ctx), s), // BrokenLinks has a longer timeout.
 		PublicCertificate: r.listener.server.CertificateExpiry(),
 	}
 	if t := r.node.Trust(); t != nil {
@@ -85,8 +85,8 @@ func (r *registry) nodeStats() metrics.NodeStats {
 	return withDiskStats(stats, r.node.Space())
 }
 
-// toleranceWithLinks returns the failure tolerance of s, lowered for voters that cannot reach each other, as in `pontoon status`.
-func (r *registry) toleranceWithLinks(ctx context.Context, s cluster.Status) int {
+// failureTolerance returns the failure tolerance of s, lowered for voters that cannot reach each other or the store, as in `pontoon status`.
+func (r *registry) failureTolerance(ctx context.Context, s cluster.Status) int {
 	if s.FailureTolerance <= 0 {
 		return s.FailureTolerance
 	}
@@ -94,7 +94,12 @@ func (r *registry) toleranceWithLinks(ctx context.Context, s cluster.Status) int
 		Cluster: &adminv1.ClusterStatus{FailureTolerance: int32(s.FailureTolerance)},
 		Members: membersToProto(s.Members),
 	}
+	queryCtx, cancel := context.WithTimeout(ctx, scrapeTimeout)
+	defer cancel()
+	regions, _ := r.storage.ReadRegions(queryCtx) // Health checks report an unreadable state.
+	status.Regions, status.Jobs = regions.ListRegionsResponse, r.status.jobs.Collect(queryCtx, status.GetMembers())
 	verification.ApplyLinks(status, r.status.jobs.BrokenLinks(ctx, status.GetMembers()))
+	verification.ApplyStores(status)
 	return int(status.GetCluster().GetFailureTolerance())
 }
 

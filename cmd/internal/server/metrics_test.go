@@ -2,6 +2,7 @@ package server
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"os"
 	"strings"
@@ -25,7 +26,7 @@ func (p isolatedPeer) Invoke(ctx context.Context, method string, req, res any, o
 	return err
 }
 
-func TestABrokenLinkLowersTheToleranceAndPreventsALeave(t *testing.T) {
+func TestMissingStoresAndBrokenLinksLowerTheTolerance(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts nodes: make test has it")
 	}
@@ -36,7 +37,9 @@ func TestABrokenLinkLowersTheToleranceAndPreventsALeave(t *testing.T) {
 	var broken atomic.Bool
 	var nodes []*registry
 	for i, name := range []string{"a", "b", "c"} {
-		c := parseConfig(t, strings.NewReplacer("DIR", dir, "NAME", name).Replace(memberConfig), "REGISTRY_HTTP_DRAIN_DELAY=0s",
+		mount := dir + "/" + name + "-mount"
+		must(t, os.Symlink("store", mount))
+		c := parseConfig(t, strings.NewReplacer("DIR/store", mount, "DIR", dir, "NAME", name).Replace(memberConfig), "REGISTRY_HTTP_DRAIN_DELAY=0s",
 			"REGISTRY_CLUSTER_JOIN="+strings.Join(gossip, ","), "REGISTRY_CLUSTER_GOSSIP_ADDR="+gossip[i], "REGISTRY_CLUSTER_ADDR="+peers[i])
 		r, err := open(t.Context(), c.Config, testProcess(), slog.New(slog.DiscardHandler))
 		must(t, err)
@@ -56,6 +59,10 @@ func TestABrokenLinkLowersTheToleranceAndPreventsALeave(t *testing.T) {
 	for _, r := range nodes {
 		waitFor(t, "one node may fail", func() bool { return r.nodeStats().FailureTolerance == 1 })
 	}
+	must(t, errors.Join(os.Remove(dir+"/c-mount"), os.Symlink(t.TempDir(), dir+"/c-mount")))
+	waitFor(t, "a node lacks the store", func() bool { return nodes[0].nodeStats().FailureTolerance == 0 })
+	must(t, errors.Join(os.Remove(dir+"/c-mount"), os.Symlink("store", dir+"/c-mount")))
+	waitFor(t, "the store is back", func() bool { return nodes[0].nodeStats().FailureTolerance == 1 })
 	broken.Store(true)
 	for _, r := range nodes {
 		waitFor(t, "no node may fail", func() bool { return r.nodeStats().FailureTolerance == 0 })

@@ -31,14 +31,9 @@ func ApplyLinks(s *adminv1.GetStatusResponse, broken [][]string) {
 	}
 }
 
-// ApplyJobs lowers the failure tolerance and the protection in s according to the jobs of all members. It returns the tolerance for
-// AddNodeLoss. inDirectory is true if the backups are in a directory that holds no store.
-func ApplyJobs(s *adminv1.GetStatusResponse, inDirectory bool) (tolerance int) {
+// ApplyStores is the part of ApplyJobs that counts voters without a usable store as failed.
+func ApplyStores(s *adminv1.GetStatusResponse) (tolerance int) {
 	tolerance = int(s.GetCluster().GetFailureTolerance())
-	losses := s.GetProtection().GetLosses()
-	if inDirectory && len(s.GetMembers()) > 1 {
-		losses[0] = worse(losses[0], directoryLoss(s))
-	}
 	for _, m := range s.GetMembers() {
 		if problem := storeProblem(s, m); problem != "" && isHealthy(m) {
 			m.WriteProblem = problem
@@ -50,6 +45,19 @@ func ApplyJobs(s *adminv1.GetStatusResponse, inDirectory bool) (tolerance int) {
 				s.Cluster.FailureTolerance--
 			}
 		}
+	}
+	return tolerance
+}
+
+// ApplyJobs lowers the failure tolerance and the protection in s according to the jobs of all members. It returns the tolerance for
+// AddNodeLoss. inDirectory is true if the backups are in a directory that holds no store.
+func ApplyJobs(s *adminv1.GetStatusResponse, inDirectory bool) (tolerance int) {
+	tolerance = ApplyStores(s)
+	losses := s.GetProtection().GetLosses()
+	if inDirectory && len(s.GetMembers()) > 1 {
+		losses[0] = worse(losses[0], directoryLoss(s))
+	}
+	for _, m := range s.GetMembers() {
 		bucket := slices.IndexFunc(losses, func(l *adminv1.Loss) bool { return l.GetKind() == lossOfBucket })
 		if reached, all := countStores(s, m); bucket >= 0 && reached < all && reached <= safeCopies { // See Regions.AddLosses.
 			detail := "pushes would stop, because " + m.GetName() + " reaches fewer than three stores"
