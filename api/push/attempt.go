@@ -177,8 +177,9 @@ func (a *Attempt) remaining(offset int64) int64 {
 
 // Receive copies in to the store until EOF. An error from in is returned as a *ReadError. After any error, call Keep or
 // Abandon.
-func (a *Attempt) Receive(ctx context.Context, in io.Reader) error {
-	in, err := a.bufferOrRecord(ctx, in)
+func (a *Attempt) Receive(ctx context.Context, in io.Reader) (err error) {
+	defer func() { a.discardIfStoreFull(ctx, err) }()
+	in, err = a.bufferOrRecord(ctx, in)
 	if err != nil {
 		return err
 	}

@@ -326,3 +326,23 @@ func TestCallerHooksGetFreshEnvelopePerCommand(t *testing.T) {
 		t.Errorf("heard of %d results", applied)
 	}
 }
+
+func TestUploadThatFillsTheStoreIsDeletedOnceItIsCancelled(t *testing.T) {
+	for _, cancels := range []bool{true, false} {
+		r := newRig(t)
+		r.intercept = func(c *metav1.Command) (*metav1.Result, error) {
+			if c.GetSaveUpload() != nil {
+				r.store.Set(blobstest.Fault{Action: "write", Before: blobs.ErrNoRoom})
+			}
+			if c.GetCancelUpload() != nil && !cancels {
+				return nil, errors.New("no quorum")
+			}
+			return r.Solo.Propose(t.Context(), c)
+		}
+		content := strings.Repeat(layer, blobs.MaxUnsaved)
+		err := r.into.Blob(t.Context(), sumOf(content), -1, strings.NewReader(content))
+		if !errors.Is(err, blobs.ErrNoRoom) || (r.stored() == 0) != cancels {
+			t.Errorf("cancelled: %t: got %v, and %d objects remain", cancels, err, r.stored())
+		}
+	}
+}

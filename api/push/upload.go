@@ -133,6 +133,28 @@ func (a *Attempt) cancelUpload(ctx context.Context) {
 	}
 }
 
+// discardIfStoreFull cancels an upload that has filled the store, and deletes its bytes, which would otherwise block other pushes
+// until it expires. It applies only if this attempt wrote all the bytes: a copy of the cluster may have committed earlier bytes.
+func (a *Attempt) discardIfStoreFull(ctx context.Context, cause error) {
+	if !errors.Is(cause, blobs.ErrNoRoom) || a.from.GetOffset() > 0 || a.saved.Size == 0 {
+		return
+	}
+	a.Abandon()
+	ctx, cancel := cleanupContext(ctx)
+	defer cancel()
+	if a.cancel(ctx, a.id) != nil {
+		return // Another request may have committed the upload.
+	}
+	a.cancelled = true
+	// Garbage collection repeats a deletion that fails.
+	for _, piece := range a.saved.Pieces {
+		_ = a.store.Delete(ctx, piece.Key)
+	}
+	if a.saved.MultipartID != "" {
+		_ = a.store.AbortMultipart(ctx, a.saved.MultipartKey, a.saved.MultipartID)
+	}
+}
+
 // endPrivate ends the attempt of a private upload and returns err. It cancels a failed upload. If the cluster did not
 // respond, the upload is left to expire instead: a cancellation would wait just as long, and could overtake a pending commit.
 func (a *Attempt) endPrivate(ctx context.Context, err error) error {

@@ -112,7 +112,7 @@ func Refusal(err error) string {
 	case errors.Is(err, syscall.EDQUOT):
 		return "the disk quota of the user that runs pontoon is exceeded: raise it, or see `pontoon gc run`"
 	case errors.Is(err, syscall.ESTALE), errors.Is(err, syscall.ENOTCONN):
-		return "the mount of the directory is stale: unmount it and mount it again"
+		return "the mount of the directory is stale: detach it with `umount -l`, and mount it again"
 	case errors.Is(err, syscall.EIO):
 		return "the directory has input/output errors: check the disk, or the server that it is mounted from"
 	}

@@ -237,7 +237,10 @@ func (w *writer) fail(err error) {
 	if w.err == nil {
 		w.err = translateError(err)
 	}
-	_ = w.earlySyncs.Wait()                    // nothing more is reported as durable
+	_ = w.earlySyncs.Wait() // nothing more is reported as durable
+	if errors.Is(w.err, blobs.ErrNoRoom) {
+		_ = w.f.Truncate(w.reported) // on failure, garbage collection frees the space
+	}
 	remove := w.synced == 0 && !w.isReplaced() // never saved, so the metadata store does not reference it
 	_ = w.f.Close()                            // the first error takes precedence
 	if remove {

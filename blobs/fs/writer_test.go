@@ -5,6 +5,7 @@ import (
 	"errors"
 	"os"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/pontoon-registry/pontoon/blobs"
@@ -61,4 +62,16 @@ func TestAbandonRemovesBytesThatWereSyncedEarly(t *testing.T) {
 	c.put("retry")
 	c.finish("savedretry")
 	c.expectFiles(1, int64(len("savedretry")))
+}
+
+func TestFullDiskFreesTheUnsavedBytes(t *testing.T) {
+	c := newChunked(t)
+	c.put("saved")
+	w := c.begin(strings.Repeat("x", minSyncStep)).(*writer)
+	w.fail(syscall.ENOSPC)
+	if size, err := w.s.Stat(t.Context(), w.key); err != nil || size != int64(len("saved")) {
+		t.Errorf("the file has %d bytes, %v", size, err)
+	}
+	c.put("retry")
+	c.finish("savedretry")
 }

@@ -70,8 +70,9 @@ func newGCFixture(t *testing.T) *gcFixture {
 		}
 		return f.found, nil
 	}}
+	s.driverObjects = f.mem
 	m := &Member{Stores: setOf(s), cfg: c, ledger: f.solo, metrics: metrics.New(), log: slog.New(slog.NewTextHandler(f.log, nil))}
-	m.Owner = &Ownership{ledger: f.solo, regions: m.regionsForGC, log: m.log}
+	m.Owner = &Ownership{ledger: f.solo, stores: m.Stores, regions: m.regionsForGC, log: m.log}
 	m.Owner.mark = owner.NewHeldMark(s.Objects, m.Owner.ownership, m.log)
 	f.Collector, err = newCollector(m, nil)
 	if err != nil {

@@ -19,11 +19,11 @@ const (
 )
 
 // Watch polls the ownership marker, the bucket settings and the cycles until ctx is canceled, and logs changes. The
-// results are used only for status and metrics.
+// results are used only for status and metrics. Watch also maintains the reserve of a store that this cluster owns.
 func (g *Collector) Watch(ctx context.Context) error {
 	tick := time.NewTicker(cyclePollInterval)
 	defer tick.Stop()
-	var markerPolled, bucketPolled time.Time
+	var markerPolled, bucketPolled, reserveFilled time.Time
 	health.Schedule(ctx, time.Time{}, time.Time{})
 	health.Watch(ctx, g.ownerProblem)
 	if g.owner.storeIdentity != nil { // the marker matters only if this is the cluster's store
@@ -41,6 +41,10 @@ func (g *Collector) Watch(ctx context.Context) error {
 		markerIsDue := time.Since(markerPolled) >= markerPollInterval || g.ownerProblem(ctx) != nil
 		if markerIsDue && g.owner.wrongStoreReason() == "" && g.pollMarker(ctx) {
 			markerPolled = time.Now()
+			if time.Since(reserveFilled) >= reserveInterval && g.owner.mark.Last().Held == nil && g.member.cfg.ReadOnly() == nil {
+				g.member.Stores.Primary().fillReserve(ctx)
+				reserveFilled = time.Now()
+			}
 		}
 		g.pollCycles(ctx, &next)
 		g.observed.Store(&next)

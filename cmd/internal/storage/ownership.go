@@ -20,6 +20,7 @@ import (
 // Ownership decides from the ownership markers whether this cluster may change and delete stored objects. It implements gc.Mark.
 type Ownership struct {
 	ledger meta.Ledger
+	stores *Set
 	// mark is the marker of the primary store.
 	mark *owner.HeldMark
 	// storeIdentity and pause are nil outside a node. The store is then assumed to be the cluster's.
@@ -33,7 +34,7 @@ type Ownership struct {
 
 // openOwnership creates the ownership markers, the identity check that needs them, and the write probes that need that check.
 func (m *Member) openOwnership() {
-	o := &Ownership{ledger: m.ledger, pause: m.pause, regions: m.regionsForGC, regionMarks: map[string]regionMark{}, log: m.log}
+	o := &Ownership{ledger: m.ledger, stores: m.Stores, pause: m.pause, regions: m.regionsForGC, regionMarks: map[string]regionMark{}, log: m.log}
 	o.mark = owner.NewHeldMark(m.Stores.primaryObjects(), o.ownership, m.log)
 	o.storeIdentity = m.newStoreIdentity(o.mark)
 	for name, s := range m.Stores.Regional {
@@ -41,7 +42,7 @@ func (m *Member) openOwnership() {
 		if name != m.cfg.Cluster.Region {
 			held = owner.NewHeldMark(s.Objects, o.ownership, m.log.With("store_region", name))
 		}
-		o.regionMarks[name] = regionMark{o, held, s.Location}
+		o.regionMarks[name] = regionMark{o, held, s}
 	}
 	m.Owner, m.Identity = o, o.storeIdentity
 	for _, s := range m.Stores.all {
@@ -59,20 +60,20 @@ func (o *Ownership) Raise(ctx context.Context, sweptThrough uint64) error {
 	if reason := o.wrongStoreReason(); reason != "" {
 		return fmt.Errorf("%w: %w: %s", gc.ErrNotOwner, owner.ErrNotOwner, reason)
 	}
-	return o.raiseMark(ctx, "", o.mark, sweptThrough)
+	return o.raiseMark(ctx, "", o.stores.Primary(), o.mark, sweptThrough)
 }
 
-func (o *Ownership) raiseMark(ctx context.Context, store string, mark *owner.HeldMark, sweptThrough uint64) error {
+func (o *Ownership) raiseMark(ctx context.Context, name string, s *Store, mark *owner.HeldMark, sweptThrough uint64) error {
 	kind := succession.Layers
 	if sweptThrough == 0 {
 		kind = succession.Leftovers
 	}
-	objection := o.pause.RequireDelete(ctx, store, kind)
+	objection := o.pause.RequireDelete(ctx, name, kind)
 	onlyChecks := sweptThrough == 0 && errors.Is(objection, gc.ErrPostponed) // CheckOwner needs the marker's result.
 	if objection != nil && !onlyChecks {
 		return objection
 	}
-	err := mark.Raise(ctx, sweptThrough)
+	err := s.withReserve(ctx, func() error { return mark.Raise(ctx, sweptThrough) })
 	if errors.Is(err, owner.ErrNotOwner) {
 		return fmt.Errorf("%w: %w", gc.ErrNotOwner, err)
 	}
@@ -174,12 +175,11 @@ func (o *Ownership) maxSweptIndex(ctx context.Context) (index uint64, err error)
 type regionMark struct {
 	owner *Ownership
 	held  *owner.HeldMark
-	// store is the store's location.
-	store string
+	store *Store
 }
 
 func (m regionMark) Raise(ctx context.Context, sweptThrough uint64) error {
-	return m.owner.raiseMark(ctx, m.store, m.held, sweptThrough)
+	return m.owner.raiseMark(ctx, m.store.Location, m.store, m.held, sweptThrough)
 }
 
 // RegionCheck returns a function like CheckOwner for the store of a region.

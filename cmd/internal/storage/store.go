@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"sync"
 	"time"
 
 	"github.com/pontoon-registry/pontoon/api/metrics"
@@ -55,6 +56,8 @@ type Store struct {
 	// inspect returns the bucket settings that are harmful to a registry. For a directory it returns none.
 	inspect func(ctx context.Context, uploads time.Duration) ([]s3.Finding, error)
 	close   func() error
+	// reserveMu is held while withReserve has deleted the reserve.
+	reserveMu sync.Mutex
 }
 
 // storeOptions configures openStore. Commands without a node leave metrics and log nil.
