@@ -41,7 +41,9 @@ func (v *validator) checkDirectories() {
 	if v.Storage.Driver == "filesystem" && !errors.Is(cluster.HasState(data), cluster.ErrHasState) {
 		v.reject(v.StorageSection()+".filesystem.rootdirectory", checkStoreDirectory(v.Storage.Filesystem.RootDirectory, data))
 	}
-	if v.Backup.Enabled && v.Backup.Directory != "" {
+	// A backup mount that is missing or hangs must not keep a node out of its cluster. The backup jobs report it.
+	entersCluster := v.occasion == Starting && (v.isMember() || !v.Cluster.Alone())
+	if v.Backup.Enabled && v.Backup.Directory != "" && !entersCluster {
 		v.reject("backup.directory", checkStoreDirectory(v.Backup.Directory, data))
 	}
 	if v.Cache.Size > 0 && v.Cache.Directory != "" { // the cache is optional, so this is only a notice

@@ -71,3 +71,13 @@ func TestDirectoryBucketIsRejectedOnlyForNewCluster(t *testing.T) {
 		t.Errorf("several nodes found a cluster there: %v", err)
 	}
 }
+
+func TestMemberStartsWithoutItsBackupDirectory(t *testing.T) {
+	g := newConfigDir(t)
+	const body = "backup: {directory: D/mount/backup}\ncluster: {datadir: D/member}"
+	for occasion, want := range map[config.Occasion]bool{config.Starting: false, config.Asked: true} {
+		if got := validationError(t.Context(), g.load(body), occasion); strings.Contains(got, "backup.directory") != want {
+			t.Errorf("occasion %d: got %q", occasion, got)
+		}
+	}
+}

@@ -49,16 +49,16 @@ func openBackupLocation(
 		return backupLocation{Archive: archive, description: where.Description(), close: b.Close, bucket: b}, nil
 	}
 	dir := where.Filesystem.RootDirectory
-	sharesLayerDir := c.Storage.Driver == "filesystem" && dir == c.Storage.Filesystem.RootDirectory
-	s, err := fs.Open(ctx, fs.Config{Root: dir, Existing: sharesLayerDir && member})
+	if c.Storage.Driver != "filesystem" || dir != c.Storage.Filesystem.RootDirectory {
+		d := newBackupDirectory(ctx, dir)
+		return backupLocation{Archive: blobs.RetryArchive(d, w), description: "directory " + dir, close: d.close}, nil
+	}
+	s, err := fs.Open(ctx, fs.Config{Root: dir, Existing: member})
 	if err != nil {
 		return backupLocation{}, fmt.Errorf("open backup.directory: %w", err)
 	}
 	reopen := func() error { _, err := s.Follow(); return err }
-	archive := withChecks(s.Archive(), reopen)
-	if sharesLayerDir {
-		archive = withChecks(s.Archive(), reopen, identity.Right, identity.Verified)
-	}
+	archive := withChecks(s.Archive(), reopen, identity.Right, identity.Verified)
 	return backupLocation{Archive: blobs.RetryArchive(archive, w), description: "directory " + dir, close: s.Close}, nil
 }
 
