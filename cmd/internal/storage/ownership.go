@@ -34,7 +34,9 @@ type Ownership struct {
 
 // openOwnership creates the ownership markers, the identity check that needs them, and the write probes that need that check.
 func (m *Member) openOwnership() {
-	o := &Ownership{ledger: m.ledger, stores: m.Stores, pause: m.pause, regions: m.regionsForGC, regionMarks: map[string]regionMark{}, log: m.log}
+	o := &Ownership{
+		ledger: m.ledger, stores: m.Stores, pause: m.pause, regions: m.regionsForGC, regionMarks: map[string]regionMark{}, log: m.log,
+	}
 	o.mark = owner.NewHeldMark(m.Stores.primaryObjects(), o.ownership, m.log)
 	o.storeIdentity = m.newStoreIdentity(o.mark)
 	for name, s := range m.Stores.Regional {
