@@ -177,9 +177,7 @@ func (w *Watch) Run(ctx context.Context) error {
 			if first {
 				limit = firstCheckTimeout
 			}
-			checkCtx, cancel := context.WithTimeout(ctx, limit)
-			err := w.Look(checkCtx)
-			cancel()
+			err := w.runCheck(ctx, ours, limit, w.Look)
 			if err != nil && ctx.Err() == nil {
 				w.log.Debug("failed to determine which cluster owns the store", "error", err)
 			}
@@ -189,7 +187,7 @@ func (w *Watch) Run(ctx context.Context) error {
 				close(w.firstDone)
 			}
 			if err == nil {
-				err = w.checkRollback(ctx)
+				err = w.runCheck(ctx, ours, checkTimeout, w.checkRollback)
 			}
 			w.checkReach(ctx, ours)
 			failed = err != nil || w.Reachable() != nil

@@ -31,6 +31,9 @@ func (w *Watch) Ready(context.Context) error {
 // Admit returns nil if layers may be read from the store. Its error is meant for clients and does not
 // reveal the store's location.
 func (w *Watch) Admit(ctx context.Context) error {
+	if w.reach.hangs.Load() {
+		return meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_STORE, "this node's layer store is not responding")
+	}
 	known := w.lastResult.Load()
 	if known == nil {
 		if err := w.waitForFirstCheck(ctx); err != nil {

@@ -107,3 +107,32 @@ func TestANodeThatAloneCannotWriteBecomesUnready(t *testing.T) {
 		}
 	})
 }
+
+func TestAHangingMountMakesTheNodeUnready(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		objects := newWeakStore(false, false)
+		mustBootstrap(t, objects.open(newLocation("here")), "one")
+		began := time.Now()
+		store := Store{Objects: objects, Heard: func(error) {}, NoBucket: func(error) bool { return false }}
+		store.Follow = func() (changed, missing bool, err error) {
+			if time.Since(began) > time.Second {
+				<-time.After(time.Minute - time.Since(began))
+			}
+			return false, false, nil
+		}
+		w := NewWatch(store, Cluster{
+			Ours:   func() ([]string, error) { return []string{"one"}, nil },
+			Layers: func(context.Context) ([]Layer, error) { return nil, nil },
+			Others: func(context.Context, []string) []Sight { return []Sight{{owner: "one"}} },
+		}, slog.New(slog.DiscardHandler))
+		go func() { _ = w.Run(t.Context()) }() // Run returns no error, and synctest waits for it.
+
+		for _, works := range []bool{false, true} {
+			<-time.After(50 * time.Second)
+			ready, admit := w.Ready(t.Context()), w.Admit(t.Context())
+			if (ready == nil) != works || (admit == nil) != works {
+				t.Errorf("after %v: Ready returns %v, and Admit %v", time.Since(began), ready, admit)
+			}
+		}
+	})
+}

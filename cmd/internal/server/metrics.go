@@ -85,7 +85,7 @@ func (r *registry) nodeStats() metrics.NodeStats {
 	return withDiskStats(stats, r.node.Space())
 }
 
-// failureTolerance returns the failure tolerance of s, lowered for voters that cannot reach each other or the store, as in `pontoon status`.
+// failureTolerance returns the tolerance of s, lowered for voters that cannot reach each other or the store, as in `pontoon status`.
 func (r *registry) failureTolerance(ctx context.Context, s cluster.Status) int {
 	if s.FailureTolerance <= 0 {
 		return s.FailureTolerance
