@@ -133,6 +133,7 @@ func (a *Authenticator) recheck(ctx context.Context) error {
 		err = fmt.Errorf("%d of %d accounts are missing from the directory or from all their groups, "+
 			"which suggests a configuration error, and %s (including %s): "+
 			"check auth.ldap, run `pontoon user confirm --all-from ldap` if the directory was rebuilt, "+
+			"restart the leader if the loss of groups is intended, "+
 			"or run `pontoon user delete NAME --remove-roles` for users who have left",
 			len(round.lost), round.present, effect, strings.Join(round.lost[:min(len(round.lost), maxNamesShown)], ", "))
 	} else if len(round.reassigned) > 0 {

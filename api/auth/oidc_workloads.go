@@ -137,9 +137,9 @@ const issuerAdvice = "correct the claims for the new issuer or, if they are stil
 
 // issuerChanged reports whether an issuer had another URL when a policy revision added a mapping. It ignores trailing slashes.
 func (a *Authenticator) issuerChanged(access meta.Access, issuer, mappingID string, revision uint64) bool {
-	then := cmp.Or(a.cfg.Elsewhere.MappingURLs.load()[mappingID], access.IssuerURL(issuer, revision))
-	now := a.cfg.IssuerURLs[issuer]
-	return then != "" && now != "" && strings.TrimRight(then, "/") != strings.TrimRight(now, "/")
+	now := strings.TrimRight(a.cfg.IssuerURLs[issuer], "/")
+	differs := func(then string) bool { return then != "" && now != "" && strings.TrimRight(then, "/") != now }
+	return differs(a.cfg.Elsewhere.MappingURLs.load()[mappingID]) || differs(access.IssuerURL(issuer, revision))
 }
 
 // checkIssuerURLs reports the robots with a mapping for which issuerChanged is true.
