@@ -59,7 +59,7 @@ func (s *spaceWatch) run(ctx context.Context) error {
 			s.log.Info("disk space is available again: this node resumes normal operation")
 		case level > previous:
 			raftState := map[bool]string{true: "out", false: "follows"}[level == disk.Full]
-			s.log.Error("low disk space: this node is not ready and does not lead, unless all voters are low on space",
+			s.log.Error("low disk space: this node is not ready and does not lead, unless the leader is low on space too",
 				"error", s.space.Low(), "raft", raftState)
 		}
 		previous = level

@@ -63,6 +63,7 @@ func TestARecoveryDoesNotFinalizeAnUpgradeWithAFinding(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+		r.KeepVersion = true
 		if err := errors.Join(r.Recover(time.Now()), r.Close()); err != nil || r.Finalized {
 			t.Fatalf("finalized: %v, %v", r.Finalized, err)
 		}

@@ -38,7 +38,8 @@ type Standing struct {
 // Recovery is the opened data directory of a stopped node. The caller must call Close.
 type Recovery struct {
 	Standing
-	// KeepVersion is implied: Recover finalizes an upgrade only if the cluster's command version cannot record a recovery.
+	// KeepVersion makes Recover leave an upgrade unfinalized, if the cluster's command version can record a recovery.
+	// Otherwise Recover finalizes without the upgrade check.
 	KeepVersion bool
 	// TakeOwnership lets the cluster take over the stores of its earlier incarnations, and start without a pause.
 	TakeOwnership bool
@@ -151,8 +152,8 @@ func (r *Recovery) Recover(wall time.Time) error {
 			return err
 		}
 	}
-	// Later versions are finalized by the leader, because the upgrade check needs the applied log and the node's users.
-	r.Finalized = version < versionOfLife
+	keep := r.KeepVersion && version >= versionOfLife
+	r.Finalized = version < CommandVersion && !keep
 	entry, err := ledger.EncodeEntry(clock, wall.UnixNano(), r.commands(system, log.configuration, ident.Incarnation, wall)...)
 	if err != nil {
 		return fmt.Errorf("encode commands: %w", err)

@@ -16,6 +16,7 @@ func TestARecoveryLeavesAnUpgradeUnfinalized(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+		r.KeepVersion = true
 		if err := errors.Join(r.Recover(time.Now()), r.Close()); err != nil || r.Finalized {
 			t.Fatalf("finalized: %v, %v", r.Finalized, err)
 		}

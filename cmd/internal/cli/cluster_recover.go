@@ -98,6 +98,7 @@ func (a *app) recoverCluster(ctx context.Context, c *config.Config, yes, takeOwn
 	}
 	defer func() { err = errors.Join(err, r.Close()) }()
 	before, replayed := r.Standing, r.Standing
+	r.KeepVersion = true // The leader finalizes, because the upgrade check needs the applied log and the node's users.
 	r.TakeOwnership = takeOwnership
 	if yes {
 		heads := a.readHeads(ctx, c, r.ClusterID)
