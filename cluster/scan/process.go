@@ -233,12 +233,12 @@ func (p *pipeline) buildReport(ctx context.Context, m image, h *scannerHealth) (
 // fetchLayersAnywhere calls fetchLayers. If that fails, it returns the image in another repository that has or can fetch the layers,
 // because a failed report would also deny pulls and delay the scan there.
 func (p *pipeline) fetchLayersAnywhere(ctx context.Context, m image) (source image, reason string) {
-	othersCtx, cancel := context.WithTimeout(ctx, p.Timeout)
-	defer cancel()
 	reason = p.fetchLayers(ctx, m)
 	if reason == "" {
 		return m, ""
 	}
+	othersCtx, cancel := context.WithTimeout(ctx, p.Timeout)
+	defer cancel()
 	_, repositories, _ := p.repositoriesWith(ctx, m.workItem) // after an error, the failed scan is retried
 	for _, repository := range repositories {
 		other, err := p.read(ctx, workItem{repository, m.digest})
