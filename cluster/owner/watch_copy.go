@@ -13,8 +13,8 @@ import (
 )
 
 const (
-	// testObjectPrefix starts the keys of askForTestObject.
-	testObjectPrefix = "probe/copy/"
+	// testObjectPrefix starts the keys of askForTestObject. Each has its own folder, because NFS clients cache missing names.
+	testObjectPrefix = "probe/copy"
 	// mountTimeout limits the time by which a member that does not respond delays checkMount.
 	mountTimeout = time.Second
 )
@@ -64,10 +64,12 @@ func (w *Watch) checkMount(ctx context.Context, local Sight) (problem string) {
 	ctx, cancel := context.WithTimeout(ctx, mountTimeout)
 	defer cancel()
 	isCopy := local.store + " is a copy of the directory that node "
-	w.mountChecked = true
-	for _, o := range w.askForTestObject(ctx) {
+	wasCopy := strings.HasPrefix(w.Problem(), isCopy)
+	others := w.askForTestObject(ctx)
+	w.mountChecked = others != nil
+	for _, o := range others {
 		switch {
-		case o.Silent:
+		case o.Silent, o.store == "" && wasCopy:
 			w.mountChecked = false
 		case o.store != local.store || o.owner != local.owner:
 		case slices.Contains(o.sizes, -1):
@@ -77,7 +79,7 @@ func (w *Watch) checkMount(ctx context.Context, local Sight) (problem string) {
 			return ""
 		}
 	}
-	if !w.mountChecked && strings.HasPrefix(w.Problem(), isCopy) {
+	if !w.mountChecked && wasCopy {
 		return w.Problem()
 	}
 	return problem
@@ -145,9 +147,9 @@ func (w *Watch) compareWithOriginal(ctx context.Context, local Sight, original s
 	return checkResult{problem: problem + newStoreAdvice, alone: true}, nil
 }
 
-// askForTestObject returns the other members' observations of a new object in this node's store, or none if it cannot be written.
+// askForTestObject returns the other members' observations of a new object in this node's store, or nil if it cannot be written.
 func (w *Watch) askForTestObject(ctx context.Context) []Sight {
-	store, key := w.store.Load(), testObjectPrefix+strings.ToLower(rand.Text())
+	store, key := w.store.Load(), testObjectPrefix+strings.ToLower(rand.Text())+"/test"
 	if w.cluster.Writers == nil || store.Keys.PutKey(ctx, key, 1, strings.NewReader("1")) != nil {
 		return nil
 	}

@@ -6,6 +6,7 @@ import (
 	"iter"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/pontoon-registry/pontoon/blobs"
 	"github.com/pontoon-registry/pontoon/blobs/fs"
@@ -14,13 +15,14 @@ import (
 // maxBackupDirectoryCalls limits the threads that a hanging mount can block.
 const maxBackupDirectoryCalls = 64
 
+const backupDirectoryCloseTimeout = 10 * time.Second
+
 // backupDirectory is the blobs.Archive of backup.directory, which may be a hanging network mount. Like a bucket, it is not contacted
 // before the first call, a call returns when its context ends, and such a call may still take effect.
 type backupDirectory struct {
 	path    string
 	archive blobs.Archive
 	slots   chan struct{}
-	calls   sync.WaitGroup
 
 	mu    sync.Mutex
 	store *fs.Store // nil until the directory has been opened
@@ -48,9 +50,19 @@ func (d *backupDirectory) open(ctx context.Context) error {
 	return err
 }
 
-// close waits for all calls, and releases the directory.
+// close waits for all calls, and releases the directory. It gives up on a hanging mount, so that the process can exit.
 func (d *backupDirectory) close() error {
-	d.calls.Wait()
+	timeout := time.After(backupDirectoryCloseTimeout)
+	for range cap(d.slots) {
+		select {
+		case d.slots <- struct{}{}:
+		case <-timeout:
+			return fmt.Errorf("close backup.directory %s: a call has not returned within %v", d.path, backupDirectoryCloseTimeout)
+		}
+	}
+	for range cap(d.slots) {
+		<-d.slots
+	}
 	if d.store == nil {
 		return nil
 	}
@@ -62,10 +74,10 @@ func (d *backupDirectory) call(ctx context.Context, fn func() error) error {
 	done := make(chan error, 1)
 	select {
 	case d.slots <- struct{}{}:
-		d.calls.Go(func() {
+		go func() {
 			done <- fn()
 			<-d.slots
-		})
+		}()
 	case <-ctx.Done():
 	}
 	select {
