@@ -74,7 +74,7 @@ func (r *Regions) compareKept(ctx context.Context, last, source RegionStore, l p
 	err = reader.Verify(ctx, last.Blobs, l)
 	if _, differs := errors.AsType[*paced.MismatchError](err); differs {
 		return fmt.Errorf("the regions %s and %s have different copies of %s, which older backups need: delete the damaged copy, "+
-			"or wait until those backups expire; see `pontoon backup verify --help` for --deep", last.Region, source.Region, l.Key)
+			"or wait until those backups expire; `pontoon backup verify NAME --deep` checks one", last.Region, source.Region, l.Key)
 	}
 	if errors.Is(err, blobs.ErrNotFound) || errors.Is(err, blobs.ErrCorrupt) || blobs.IsUnreadable(err) {
 		err = reader.CopyKey(ctx, last.Keys, source.Blobs, l)
