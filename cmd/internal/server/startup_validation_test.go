@@ -175,8 +175,8 @@ func TestValidationRejectsWhatStartupRejects(t *testing.T) {
 			if after := listing(t, g.dir); after != before {
 				t.Errorf("the look has changed the disk from\n%s\nto\n%s", before, after)
 			}
-			if name == "too many fields" {
-				return // Serve checks this, not open
+			if name == "too many fields" || name == "backups not mounted" {
+				return // Serve checks these, not open
 			}
 			if err := g.start(ctx, g.load(row.body)); err == nil {
 				t.Error("a node starts with it")
