@@ -97,6 +97,7 @@ func TestACopyAtThePathOfASharedDirectoryIsRejected(t *testing.T) {
 	objects, layers := newWeakStore(false, false), mem.New(0)
 	mustBootstrap(t, objects.open(newLocation("here")), "one")
 	store := Store{Blobs: layers, Keys: layers, Objects: objects, Heard: func(error) {}, NoBucket: func(error) bool { return false }}
+	store.Place = "dir"
 	store.Follow = func() (changed, missing bool, err error) { return true, false, nil }
 	var others []Sight
 	w := NewWatch(store, Cluster{
@@ -105,11 +106,15 @@ func TestACopyAtThePathOfASharedDirectoryIsRejected(t *testing.T) {
 		Others:  func(context.Context, []string) []Sight { return others },
 		Writers: func(context.Context) []Sight { return nil },
 	}, slog.New(slog.DiscardHandler))
-	sees, lacks, silent := Sight{owner: "one", sizes: []int64{1}}, Sight{owner: "one", sizes: []int64{-1}}, Sight{Silent: true}
+	sees, lacks := Sight{store: "dir", owner: "one", sizes: []int64{1}}, Sight{store: "dir", owner: "one", sizes: []int64{-1}}
+	silent, failing := Sight{Silent: true}, Sight{}
 	for i, step := range []struct {
 		others []Sight
 		isCopy bool
-	}{{[]Sight{silent}, false}, {[]Sight{lacks, silent}, true}, {[]Sight{silent}, true}, {[]Sight{lacks, sees}, false}, {[]Sight{lacks}, true}} {
+	}{
+		{[]Sight{silent}, false}, {[]Sight{lacks, silent}, true}, {[]Sight{silent}, true}, {[]Sight{failing}, true},
+		{[]Sight{lacks, sees}, false}, {[]Sight{lacks}, true},
+	} {
 		others = step.others
 		w.Look(t.Context())
 		if err := w.AdmitWrite(t.Context()); (err != nil) != step.isCopy {
