@@ -129,7 +129,7 @@ func TestAFailoverLimitsItsSearchAndLogsNoError(t *testing.T) {
 		s.cfg.Layers, s.cfg.Log = endlessListing{p.replica}, slog.New(slog.NewTextHandler(&log, nil))
 		report, err := s.Failover(t.Context(), Options{})
 		check(t, err)
-		if countWarnings(t, report) != 1 || !strings.Contains(report.Warnings[1], "ended after 0 layers") || report.MissingLayers > 0 {
+		if countWarnings(t, report) != 1 || !strings.Contains(report.Warnings[2], "ended after 0 layers") || report.MissingLayers > 0 {
 			t.Errorf("got %+v", report)
 		}
 		if strings.Contains(log.String(), "ERROR") {

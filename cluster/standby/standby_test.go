@@ -186,13 +186,16 @@ func TestAStandbyWaitsForTheAnnouncedHeartbeatButNoLonger(t *testing.T) {
 	})
 }
 
-// countWarnings expects the warning about a rollback, because the fixture's upgrade is not finalized. It counts the others.
+// countWarnings expects two warnings, because the fixture's upgrade is not finalized. It counts the others.
 func countWarnings(t *testing.T, report *Report) int {
 	t.Helper()
-	if !strings.Contains(strings.Join(report.Warnings, "\n"), "a rollback would lower the fencing tokens") {
-		t.Errorf("got the warnings %q", report.Warnings)
+	expected := []string{"a rollback would lower the fencing tokens", "the old cluster cannot detect revocations"}
+	for _, want := range expected {
+		if !strings.Contains(strings.Join(report.Warnings, "\n"), want) {
+			t.Errorf("got the warnings %q, want %q", report.Warnings, want)
+		}
 	}
-	return len(report.Warnings) - 1
+	return len(report.Warnings) - len(expected)
 }
 
 func TestAStandbyWithoutALoginWarnsUntilFinalization(t *testing.T) {
