@@ -122,6 +122,7 @@ var notJobs = map[string]int{
 	"startup_full_disk.go run": 5, // the listeners of a node that cannot start
 
 	// These run inside a registered job.
+	"backup_directory.go call":         1,
 	"gc.go registerJob":                1,
 	"regions_write.go copyUncommitted": 1,
 	"identity.go queryPeerStores":      1,
