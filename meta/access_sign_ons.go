@@ -43,6 +43,9 @@ func (a Access) signOnEnded(creator *metav1.WebhookMaker, days, now int64) bool 
 	if creator.GetSource() == "" || creator.GetSource() == policy.SourceLDAP {
 		return false
 	}
+	if now-a.Account(creator.GetSubject()).GetLastUsed() <= days*units.Day {
+		return false // This avoids reading all secrets of the user for each request.
+	}
 	_, end := a.LastSignOn(creator.GetSubject())
 	return now-end > days*units.Day
 }

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"slices"
+	"sync"
 
 	"google.golang.org/protobuf/proto"
 
@@ -250,13 +251,14 @@ func (t reports) announceAdded() {
 		return
 	}
 	budget := MaxFindings
+	webhooks := sync.OnceValue(func() []*metav1.Webhook { return t.tx.webhooksUnder("") })
 	for _, image := range t.tx.added {
 		subscribes := func(w *metav1.Webhook) bool {
 			return slices.Contains(w.GetActions(), ContentAction(metav1.Action_ACTION_NEW_FINDINGS)) &&
 				policy.Covers([]string{w.GetRepositories()}, image.Repository)
 		}
 		for _, s := range t.tx.scanners() {
-			if len(t.tx.report(image.Digest, s.GetName()).GetCounts()) == 0 || !slices.ContainsFunc(t.tx.webhooksUnder(""), subscribes) {
+			if len(t.tx.report(image.Digest, s.GetName()).GetCounts()) == 0 || !slices.ContainsFunc(webhooks(), subscribes) {
 				continue
 			}
 			found, _, _ := t.tx.findings(image.Digest, s.GetName(), nil, max(budget, maxFindingsListed)) // the error is kept in rows.err
