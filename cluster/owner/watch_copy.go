@@ -113,18 +113,19 @@ func (w *Watch) checkCopy(ctx context.Context, local Sight, layers []Layer) (res
 
 func (w *Watch) compareWithOriginal(ctx context.Context, local Sight, original string, index uint64, layers []Layer) (checkResult, error) {
 	problem := fmt.Sprintf("%s is a copy of %s, ", local.store, original)
-	silent := false
-	for _, o := range w.askForTestObject(ctx) {
+	wasInUse := strings.HasPrefix(w.Problem(), problem) && !w.Alone()
+	others := w.askForTestObject(ctx)
+	silent := wasInUse && others == nil
+	for _, o := range others {
 		switch {
 		case o.store != original || o.owner != local.owner:
-			silent = silent || o.Silent
+			silent = silent || o.Silent || (wasInUse && o.store == "")
 		case slices.Contains(o.sizes, -1):
 			return checkResult{problem: problem + "which node " + o.Node + " uses: configure the same store on all nodes"}, nil
 		default:
 			return checkResult{}, nil
 		}
 	}
-	wasInUse := strings.HasPrefix(w.Problem(), problem) && !w.Alone()
 	if silent && (wasInUse || time.Since(w.began) < peerGracePeriod) {
 		return checkResult{}, errors.New("waiting for the other members to report whether they use " + original)
 	}

@@ -122,3 +122,25 @@ func TestACopyAtThePathOfASharedDirectoryIsRejected(t *testing.T) {
 		}
 	}
 }
+
+func TestACopyStaysRejectedWhileTheOriginalFails(t *testing.T) {
+	objects, layers := newWeakStore(false, false), mem.New(0)
+	mustBootstrap(t, objects.open(newLocation("here")), "one")
+	store := Store{Place: "copy", Blobs: layers, Keys: layers, Objects: objects, Heard: func(error) {}}
+	store.NoBucket = func(error) bool { return false }
+	var peer Sight
+	w := NewWatch(store, Cluster{
+		Ours:      func() ([]string, error) { return []string{"one"}, nil },
+		Layers:    func(context.Context) ([]Layer, error) { return nil, nil },
+		Others:    func(context.Context, []string) []Sight { return []Sight{peer} },
+		Writers:   func(context.Context) []Sight { return nil },
+		LastWrite: func(context.Context) (string, uint64, error) { return "original", 1, nil },
+		Expected:  func(context.Context, func(*meta.View, string) error) error { return nil },
+	}, slog.New(slog.DiscardHandler))
+	for _, peer = range []Sight{{store: "original", owner: "one", sizes: []int64{-1}}, {}} {
+		w.Look(t.Context())
+		if w.AdmitWrite(t.Context()) == nil {
+			t.Errorf("the copy is accepted after the response %+v", peer)
+		}
+	}
+}

@@ -63,6 +63,8 @@ func (d *backupDirectory) close() error {
 	for range cap(d.slots) {
 		<-d.slots
 	}
+	d.mu.Lock()
+	defer d.mu.Unlock()
 	if d.store == nil {
 		return nil
 	}
