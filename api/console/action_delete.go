@@ -71,8 +71,13 @@ func (c content) PageURL(path string, more ...string) string {
 	return link(path, append([]string{"repository", c.Repository, "tag", c.Tag, "digest", c.Digest, "list", c.List}, more...)...)
 }
 
-// SubjectOfTag exposes meta.SubjectOfTag to the templates.
-func (content) SubjectOfTag(tag string) string { return meta.SubjectOfTag(tag).String() }
+// SubjectOfTag returns the image to which a fallback tag attaches the manifest with the digest, or "".
+func (content) SubjectOfTag(tag, digest string) string {
+	if subject := meta.SubjectOfTag(tag).String(); subject != digest {
+		return subject
+	}
+	return ""
+}
 
 // deletion is the preview or the result of a deletion.
 type deletion struct {
@@ -97,9 +102,9 @@ func (d *deletion) NeedsTypedName() bool { return d.Permanent || d.RepositoryRes
 // Subject returns the digest of the image that loses a signature or another attachment, or "".
 func (d *deletion) Subject() string {
 	manifest := d.ImageResult.GetManifest()
-	subject := cmp.Or(d.SubjectOfTag(d.Tag), manifest.GetSubject())
+	subject := cmp.Or(d.SubjectOfTag(d.Tag, d.Digest), manifest.GetSubject())
 	for _, tag := range manifest.GetTags() {
-		subject = cmp.Or(subject, d.SubjectOfTag(tag))
+		subject = cmp.Or(subject, d.SubjectOfTag(tag, manifest.GetDigest()))
 	}
 	return subject
 }

@@ -90,7 +90,7 @@ func writeDeletedManifest(w io.Writer, action, repository string, res *adminv1.R
 	} else if referrers := res.GetReferrers(); len(referrers) > 0 {
 		_, _ = fmt.Fprintf(w, "%d manifests refer to it and are kept: %s\n", len(referrers), strings.Join(referrers, ", "))
 	}
-	warnOfDeletedAttachment(w, repository, res.GetManifest().GetSubject(), res.GetManifest().GetTags()...)
+	warnOfDeletedAttachment(w, repository, res.GetManifest().GetDigest(), res.GetManifest().GetSubject(), res.GetManifest().GetTags()...)
 }
 
 func newManifestRestore(a *app) *cobra.Command {

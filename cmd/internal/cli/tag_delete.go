@@ -71,13 +71,15 @@ func writeDeletedTag(w io.Writer, action, repository string, res *adminv1.Remove
 		_, _ = fmt.Fprintf(w, "the tag can be recreated only with the same content, because it is protected by %s\n",
 			strings.Join(by, ", "))
 	}
-	warnOfDeletedAttachment(w, repository, "", res.GetTag().GetName())
+	warnOfDeletedAttachment(w, repository, res.GetTag().GetDigest(), "", res.GetTag().GetName())
 }
 
 // warnOfDeletedAttachment prints a warning if a subject or a fallback tag attaches the deleted content to an image.
-func warnOfDeletedAttachment(w io.Writer, repository, subject string, tags ...string) {
+func warnOfDeletedAttachment(w io.Writer, repository, digest, subject string, tags ...string) {
 	for _, tag := range tags {
-		subject = cmp.Or(subject, meta.SubjectOfTag(tag).String())
+		if named := meta.SubjectOfTag(tag).String(); named != digest {
+			subject = cmp.Or(subject, named)
+		}
 	}
 	if subject != "" {
 		verb.Warn(w, []string{"this is a signature or another attachment of an image. If a policy requires it, pulls of that image " +
