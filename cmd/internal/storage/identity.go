@@ -97,15 +97,20 @@ const lastStoreFile = "store.json"
 type lastStore struct {
 	Cluster  string `json:"cluster_id"`
 	Location string `json:"location"`
+	// Index is the log index that the node had applied by then.
+	Index uint64 `json:"index"`
 }
 
 func (m *Member) rememberStore(location string) {
-	if err := disk.WriteJSON(filepath.Join(m.cfg.Cluster.DataDir, lastStoreFile), lastStore{m.node.ClusterID(), location}); err != nil {
+	applied, _ := m.node.State()
+	last := lastStore{Cluster: m.node.ClusterID(), Location: location, Index: applied}
+	if err := disk.WriteJSON(filepath.Join(m.cfg.Cluster.DataDir, lastStoreFile), last); err != nil {
 		m.log.Warn("failed to record the store in the data directory", "error", err)
 	}
 }
 
 // lastWrite implements owner.Cluster.LastWrite. The heads of a former store name that store, so the node's own record overrides them.
+// It does not override a later head, which shows that another node has accepted the store.
 func (m *Member) lastWrite(ctx context.Context) (string, uint64, error) {
 	primary := m.Stores.Primary()
 	heads, err := outdated.ReadProgress(ctx, m.node.ClusterID(), primary.Archive)
@@ -114,7 +119,7 @@ func (m *Member) lastWrite(ctx context.Context) (string, uint64, error) {
 	_ = disk.ReadJSON(filepath.Join(m.cfg.Cluster.DataDir, lastStoreFile), &last) // Without the file, the heads decide.
 	// The metadata decides between configured stores, as after a swap.
 	stillConfigured := slices.ContainsFunc(m.Stores.all, func(s *Store) bool { return s.Location == last.Location })
-	if place == primary.Location && last.Cluster == m.node.ClusterID() && !stillConfigured {
+	if place == primary.Location && last.Cluster == m.node.ClusterID() && index <= last.Index && !stillConfigured {
 		place = last.Location
 	}
 	return place, index, err
