@@ -72,6 +72,9 @@ type Member struct {
 	lacksStore bool
 }
 
+// LacksStore reports whether the member has reported that it cannot use the layer store.
+func (m Member) LacksStore() bool { return m.lacksStore }
+
 // Status queries every member, for at most half a second. Members that do not respond are listed as unreachable.
 func (n *Node) Status(ctx context.Context) Status {
 	ident, r := n.dir.currentIdentity(), n.raft.current()

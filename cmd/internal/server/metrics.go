@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"iter"
+	"slices"
 	"time"
 
 	"github.com/pontoon-registry/pontoon/api/metrics"
@@ -97,7 +98,11 @@ func (r *registry) failureTolerance(ctx context.Context, s cluster.Status) int {
 	queryCtx, cancel := context.WithTimeout(ctx, scrapeTimeout)
 	defer cancel()
 	regions, _ := r.storage.ReadRegions(queryCtx) // Health checks report an unreadable state.
-	status.Regions, status.Jobs = regions.ListRegionsResponse, r.status.jobs.Collect(queryCtx, status.GetMembers())
+	status.Regions = regions.ListRegionsResponse
+	// Collecting the jobs of all nodes is too expensive for each scrape of a healthy cluster.
+	if slices.ContainsFunc(s.Members, cluster.Member.LacksStore) {
+		status.Jobs = r.status.jobs.Collect(queryCtx, status.GetMembers())
+	}
 	verification.ApplyLinks(status, r.status.jobs.BrokenLinks(ctx, status.GetMembers()))
 	verification.ApplyStores(status)
 	return int(status.GetCluster().GetFailureTolerance())
