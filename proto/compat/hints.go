@@ -17,6 +17,9 @@ var hints = map[protoreflect.FullName]bool{
 	// Without this, `policy status` lists only tags.
 	"pontoon.admin.v1.ListVerdictsRequest.untagged": true,
 
+	// Without this, `region list` does not count lost layers.
+	"pontoon.admin.v1.ListRegionsRequest.count_lost": true,
+
 	// The CLI sets this by default. It applies only to entries that were added at version 10 or later.
 	"pontoon.admin.v1.ApplyPolicyRequest.keep_delegated_after": true,
 
