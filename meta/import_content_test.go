@@ -59,3 +59,14 @@ func TestRestoreKeepsImportProgressAndGracePeriod(t *testing.T) {
 		t.Errorf("it stays for %d ns", left)
 	}
 }
+
+func TestAnImportCannotClaimAPromotion(t *testing.T) {
+	l := newTimeline(t)
+	content := strings.ReplaceAll(twoPasses()[2], "facts {", `facts {copy {promoted_from: "a/trusted"} `)
+	l.do(`raise_version {version: 11}`, `adopt_store {name: "old"}`, content)
+	v := l.View()
+	defer v.Close()
+	if got := CopyOf(v.manifest("a/b", digestOf("1"))); !got.GetExternal() || len(got.GetPromotedFrom()) > 0 {
+		t.Errorf("got %v, want an external copy", got)
+	}
+}
