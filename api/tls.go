@@ -138,8 +138,8 @@ func (c TLSConfig) protocols() []string {
 	return []string{"h2", "http/1.1"}
 }
 
-// load reads all files and returns the configuration for new connections.
-func (c TLSConfig) load() (*tls.Config, error) {
+// load reads the key pair and returns the configuration for new connections.
+func (c TLSConfig) load(clientCAs *x509.CertPool) (*tls.Config, error) {
 	minimum, err := c.minVersion()
 	if err != nil {
 		return nil, err
@@ -154,6 +154,7 @@ func (c TLSConfig) load() (*tls.Config, error) {
 		NextProtos:     c.protocols(),
 		GetCertificate: c.certificate,
 		ClientAuth:     c.clientAuth(),
+		ClientCAs:      clientCAs,
 		// A resumed session would not be verified against the current client CAs.
 		SessionTicketsDisabled: len(c.ClientCAs) > 0,
 	}
@@ -164,27 +165,26 @@ func (c TLSConfig) load() (*tls.Config, error) {
 		}
 		conf.Certificates, conf.GetCertificate = []tls.Certificate{pair}, nil
 	}
-	if conf.ClientCAs, err = c.loadCAs(); err != nil {
-		return nil, err
-	}
 	return conf, nil
 }
 
-func (c TLSConfig) loadCAs() (*x509.CertPool, error) {
+func (c TLSConfig) loadCAs() (pool *x509.CertPool, all []*x509.Certificate, _ error) {
 	if len(c.ClientCAs) == 0 {
-		return nil, nil
+		return nil, nil, nil
 	}
-	pool := x509.NewCertPool()
+	pool = x509.NewCertPool()
 	for _, name := range c.ClientCAs {
 		pem, err := os.ReadFile(name)
 		if err != nil {
-			return nil, fmt.Errorf("read client CA: %w", err)
+			return nil, nil, fmt.Errorf("read client CA: %w", err)
 		}
 		if err := pemfile.AddTo(pool, pem); err != nil {
-			return nil, fmt.Errorf("read client CA %s: %w", name, err)
+			return nil, nil, fmt.Errorf("read client CA %s: %w", name, err)
 		}
+		certificates, _ := pemfile.Certificates(pem)
+		all = append(all, certificates...)
 	}
-	return pool, nil
+	return pool, all, nil
 }
 
 func (c TLSConfig) files() []string {

@@ -1,7 +1,14 @@
 package api
 
 import (
+	"crypto/ed25519"
+	"crypto/rand"
 	"crypto/x509"
+	"crypto/x509/pkix"
+	"encoding/pem"
+	"fmt"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -35,5 +42,29 @@ func TestExpiringChecksCurrentCertificate(t *testing.T) {
 	r := start(t, ok, change)
 	if err := r.Expiring(); err != nil {
 		t.Errorf("it ends in 2099: %v", err)
+	}
+}
+
+func TestExpiringChecksClientCAs(t *testing.T) {
+	const day = 24 * time.Hour
+	newCA := func(name string, left time.Duration) string {
+		public, key, _ := ed25519.GenerateKey(nil)
+		c := &x509.Certificate{Subject: pkix.Name{CommonName: name}, NotBefore: time.Now().Add(-365 * day), NotAfter: time.Now().Add(left)}
+		der, err := x509.CreateCertificate(rand.Reader, c, c, public, key)
+		if err != nil {
+			t.Fatal(err)
+		}
+		path := filepath.Join(t.TempDir(), "ca.pem")
+		if err := os.WriteFile(path, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		return path
+	}
+	for second, want := range map[string]string{"hosts": "<nil>", "people": "the CA CN=hosts are rejected from"} {
+		files := []string{newCA("hosts", 2*day), newCA(second, 300*day)}
+		_, change := withTLS(t, newTestCA(t), func(c *TLSConfig) { c.ClientCAs = files })
+		if got := fmt.Sprint(start(t, ok, change).Expiring()); !strings.Contains(got, want) {
+			t.Errorf("beside a new CA for %s: got %s, expected %s", second, got, want)
+		}
 	}
 }

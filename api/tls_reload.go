@@ -1,8 +1,10 @@
 package api
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
+	"crypto/x509"
 	"log/slog"
 	"sync"
 	"sync/atomic"
@@ -19,6 +21,8 @@ type tlsReloader struct {
 	log     *slog.Logger
 	metrics *metrics.Registry
 	current atomic.Pointer[tls.Config]
+	// clientCAs has the certificates of current.ClientCAs, which cannot list them.
+	clientCAs atomic.Pointer[[]*x509.Certificate]
 
 	mu       sync.Mutex // guards the fields below and serializes reloads
 	checksum reread.Sum
@@ -54,12 +58,15 @@ func (r *tlsReloader) reload() error {
 
 // loadLocked loads the files. The caller must hold mu.
 func (r *tlsReloader) loadLocked() error {
-	conf, err := r.cfg.load()
+	pool, clientCAs, caErr := r.cfg.loadCAs()
+	conf, err := r.cfg.load(pool)
+	err = cmp.Or(err, caErr)
 	r.metrics.HTTP.TLSReloaded(err)
 	r.loadErr = err
 	if err != nil {
 		return err
 	}
+	r.clientCAs.Store(&clientCAs)
 	r.current.Store(conf)
 	if at := certificateExpiry(conf); !at.IsZero() && time.Now().After(at) {
 		r.log.Warn("certificate has expired", "file", r.cfg.CertFile, "expired", at)
