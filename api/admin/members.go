@@ -78,7 +78,7 @@ func (m *memberService) checkUpgrade(ctx context.Context) (*adminv1.FinalizeUpgr
 	return out, m.ledger.View(ctx, meta.Read{}, func(v *meta.View) error {
 		findings, err := v.CheckUpgradeWith(time.Now().UnixNano(), m.users.For(ctx))
 		for _, f := range findings {
-			out.Warnings = append(out.Warnings, f.Message)
+			out.Warnings = append(out.Warnings, f.String())
 		}
 		return err
 	})

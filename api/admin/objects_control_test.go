@@ -107,7 +107,7 @@ func TestAProtectionThatWasTakenOverDoesNotDriftAfterAnUpgrade(t *testing.T) {
 	f.want("lead", "ApplyObjects", objectsOf("", releasesObject, stable))
 	f.want("socket", "FinalizeUpgrade", "{'dryRun':true}", "!reassigns")
 	f.want("socket", "ApplyObjects", objectsOf(takingOver, releasesObject, stable))
-	f.want("socket", "FinalizeUpgrade", "{'dryRun':true}", "reassigns", "pay/releases", "pay/stable")
+	f.want("socket", "FinalizeUpgrade", "{'dryRun':true}", "reassigns", "pay/releases", "pay/stable", "take them over")
 	raise := &metav1.Command_RaiseVersion{RaiseVersion: &metav1.RaiseVersion{Version: meta.NewestVersion}}
 	if _, err := ledger.Propose(t.Context(), &metav1.Command{Kind: raise}); err != nil {
 		t.Fatal(err)
