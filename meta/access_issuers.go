@@ -14,12 +14,33 @@ import (
 // IssuerSetting starts the name of a security setting that holds the URL of an issuer for workloads. The issuer's name follows.
 const IssuerSetting = "the issuer of auth.oidc."
 
+// PerSite follows the name of an issuer of which each site has its own, such as a Kubernetes cluster. The records of such an issuer
+// apply only until a restore or failover.
+const PerSite = " (per site)"
+
+// issuerRecord says that an issuer has a URL after a policy revision. name is a result of issuerAtSite.
+type issuerRecord struct {
+	name, url string
+	revision  uint64
+}
+
+func (a Access) issuerAtSite(name string) string {
+	return strings.Replace(name, PerSite, " "+a.system.GetEpoch(), 1)
+}
+
 // issuerKey returns the prefix of an issuer's records. Each adds a policy revision, and holds a NamedSetting.
 func issuerKey(name string) []byte { return addName(nameKey(nil, rangeExternalID, "issuer URL"), name) }
 
 // IssuerURL returns the URL that an issuer had when a policy revision was applied, or "" if none is recorded. It leaves a store error
 // to View.Err.
 func (a Access) IssuerURL(name string, revision uint64) string {
+	if a.system.GetVersion() < version12 {
+		return a.markedIssuerURL(a.issuerAtSite(name), revision)
+	}
+	return a.recordedIssuerURL(a.issuerAtSite(name), revision)
+}
+
+func (a Access) recordedIssuerURL(name string, revision uint64) string {
 	prefix, row := issuerKey(name), &metav1.NamedSetting{}
 	a.r.scan(prefix, nil, func(k, value []byte) bool {
 		return binary.BigEndian.Uint64(k[len(prefix):]) < revision && a.r.decode(k, value, row)
@@ -27,18 +48,24 @@ func (a Access) IssuerURL(name string, revision uint64) string {
 	return row.GetValue()
 }
 
-// recordIssuers records the URLs that the leader's settings change. An issuer's first URL also applies to all earlier revisions.
+// recordIssuers records the URLs that the leader's settings change.
 func (t cluster) recordIssuers(settings *metav1.Settings) {
 	for _, s := range settings.GetSecurity() {
 		name, isIssuer := strings.CutPrefix(s.GetName(), IssuerSetting)
 		if !isIssuer || t.tx.system.GetVersion() < version12 {
 			continue
 		}
-		switch last := t.tx.access().IssuerURL(name, math.MaxUint64); {
-		case last == "":
-			t.tx.put(binary.BigEndian.AppendUint64(issuerKey(name), 0), s)
-		case last != s.GetValue():
-			t.tx.put(binary.BigEndian.AppendUint64(issuerKey(name), t.tx.rules.Policy().GetRevision()), s)
-		}
+		t.recordIssuer(issuerRecord{t.tx.access().issuerAtSite(name), s.GetValue(), t.tx.rules.Policy().GetRevision()})
+	}
+}
+
+// recordIssuer stores a changed URL. An issuer's first URL also applies to all earlier revisions.
+func (t cluster) recordIssuer(r issuerRecord) {
+	row := &metav1.NamedSetting{Name: IssuerSetting + r.name, Value: r.url}
+	switch last := t.tx.access().recordedIssuerURL(r.name, math.MaxUint64); {
+	case last == "":
+		t.tx.put(binary.BigEndian.AppendUint64(issuerKey(r.name), 0), row)
+	case last != r.url:
+		t.tx.put(binary.BigEndian.AppendUint64(issuerKey(r.name), r.revision), row)
 	}
 }

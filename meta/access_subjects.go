@@ -9,7 +9,10 @@ import (
 // SubjectsWithSecrets returns the first n subjects after the given one for which EachSecret visits a secret. Like the other lists
 // in this file, it leaves a store error to View.Err.
 func (a Access) SubjectsWithSecrets(after string, n int) []string {
-	return a.subjectsIn(rangeSecret, after, n, nil)
+	return a.subjectsIn(rangeSecret, after, n, func(k, _ []byte) bool {
+		subject, _ := cutName(k[1:])
+		return subject != issuerMarkerSubject
+	})
 }
 
 // AccountsAfter returns the first n subjects after the given one that have an account.

@@ -27,7 +27,10 @@ func exchangeKey(c *metav1.TradeToken) []byte {
 // AllSecrets calls fn for the secrets of all subjects and then for those of CI jobs, until fn returns false.
 func (a Access) AllSecrets(fn func(SecretItem) bool) error {
 	more := true
-	err := a.EachSecret("", func(s SecretItem) bool { more = fn(s); return more })
+	err := a.EachSecret("", func(s SecretItem) bool {
+		more = s.Subject == issuerMarkerSubject || fn(s) // revoking all secrets must keep the markers
+		return more
+	})
 	if err != nil || !more {
 		return err
 	}

@@ -62,11 +62,12 @@ func (t cluster) raiseVersion(c *metav1.RaiseVersion) (*metav1.Result, error) {
 	return nil, nil
 }
 
-// upgradeToVersion12 records the upgrade, and writes the rows that version 12 has for removed htpasswd users and imported stores.
+// upgradeToVersion12 records the upgrade, and writes the rows that version 12 has for issuers, removed htpasswd users and imported stores.
 func (t *change) upgradeToVersion12() {
 	system := proto.CloneOf(t.system)
 	system.UpgradeIndex = t.stamp().GetIndex()
 	t.putSystem(system)
+	cluster{t}.convertIssuerMarkers()
 	accounts{t}.convertMarkers()
 	for _, store := range t.adoptedStores(t.system, t.clock) {
 		if !store.IsGivenUp {

@@ -57,6 +57,7 @@ type Config struct {
 	// Elsewhere configures external identity providers. It is ignored without a Ledger or with ModeNone.
 	Elsewhere Elsewhere
 	// IssuerURLs has the URLs of the issuers for workloads, by name. Trust mappings that were written for other URLs do not apply.
+	// A name may end with meta.PerSite.
 	IssuerURLs map[string]string
 
 	// Ledger holds the access rules and secrets. If it is nil, no tokens are issued and every htpasswd user may do

@@ -1,62 +1,50 @@
 package auth
 
 import (
-	"cmp"
+	"context"
 	"fmt"
-	"maps"
-	"sync"
+	"math"
+	"strings"
 
 	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/policy"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// MappingURLs is a node's own record of the issuer URL with which it first read each trust mapping. It covers the mappings from
-// before command version 12, to which the metadata assigns the URL at the time of finalization.
-type MappingURLs struct {
-	// Save stores a new value of ByID durably.
-	Save func(byID map[string]string) error
-
-	mu sync.Mutex
-	// ByID has the URLs by mapping ID. The caller sets it to the last saved value, and must not use it afterwards.
-	ByID map[string]string
-}
-
-// load returns the record, which must not be modified. m may be nil.
-func (m *MappingURLs) load() map[string]string {
-	if m == nil {
-		return nil
-	}
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	return m.ByID
-}
-
-// recordMappingURLs adds the new trust mappings to the node's record, until the upgrade is finalized.
-func (a *Authenticator) recordMappingURLs() error {
-	record := a.cfg.Elsewhere.MappingURLs
-	if record == nil {
-		return nil
-	}
-	urls := map[string]string{}
-	maps.Copy(urls, record.load())
-	err := a.viewLocal(func(v *meta.View) error {
-		if v.Access().Identities() == nil {
+// markIssuers records the URLs of the issuers in use until the upgrade is finalized, and deletes them from pending. A node does so once
+// after its start, so that nodes with different URLs do not keep replacing each other's records.
+func (a *Authenticator) markIssuers(ctx context.Context, pending map[string]string) error {
+	for name, url := range pending {
+		needed := false
+		_ = a.viewLocal(func(v *meta.View) error { // other checks report an unreadable state
+			hasMappings := len(v.Access().Rules().Mappings(strings.TrimSuffix(name, meta.PerSite))) > 0
+			needed = v.Access().Identities() != nil && (hasMappings || v.Access().IssuerURL(name, math.MaxUint64) != "")
 			return nil
+		})
+		if !needed || a.cfg.Standby {
+			continue
 		}
-		for issuer, url := range a.cfg.IssuerURLs {
-			for _, t := range v.Access().Rules().Mappings(issuer) {
-				urls[t.ID] = cmp.Or(urls[t.ID], url)
-			}
+		if err := a.markIssuer(ctx, name, url); err != nil {
+			return fmt.Errorf("record the URL of the issuer %s: %w", name, err)
 		}
-		return nil
+		delete(pending, name)
+	}
+	return nil
+}
+
+func (a *Authenticator) markIssuer(ctx context.Context, name, url string) error {
+	ctx, cancel := context.WithTimeout(ctx, proposeTimeout)
+	defer cancel()
+	var marker *metav1.NotePassword
+	err := a.cfg.Ledger.View(ctx, meta.Read{}, func(v *meta.View) error {
+		marker = v.Access().IssuerMarker(name, url)
+		return v.Err()
 	})
-	if err != nil || maps.Equal(urls, record.load()) {
+	if err != nil || marker == nil {
 		return err
 	}
-	if err := record.Save(urls); err != nil {
-		return fmt.Errorf("record the issuer URLs of trust mappings: %w", err)
-	}
-	record.mu.Lock()
-	defer record.mu.Unlock()
-	record.ByID = urls
-	return nil
+	// A node would revoke a row with its own ID as an outdated htpasswd line, even after a rollback.
+	envelope := &metav1.Envelope{Actor: meta.ActorOf(policy.Identity{Name: "system:auth", Method: "system"}), NodeId: "any node"}
+	_, err = a.cfg.Ledger.Propose(ctx, &metav1.Command{Envelope: envelope, Kind: &metav1.Command_NotePassword{NotePassword: marker}})
+	return err
 }

@@ -60,7 +60,7 @@ func (a *Authenticator) mapWorkload(access meta.Access, l *login) error {
 		return unauthenticated("the %s is valid, but no robot trusts its claims (issuer %s, sub %.200q)%s",
 			credential, token.Issuer, token.subject(), a.describeNearMatch(access.Rules(), token))
 	}
-	mapped = slices.DeleteFunc(mapped, func(t policy.Trusted) bool { return a.issuerChanged(access, token.Issuer, t.ID, t.Since) })
+	mapped = slices.DeleteFunc(mapped, func(t policy.Trusted) bool { return a.issuerChanged(access, token.Issuer, t.Since) })
 	if len(mapped) == 0 {
 		return unauthenticated("the mapping for this %s was written for another URL of the issuer %s: ask an admin to %s",
 			credential, token.Issuer, issuerAdvice)
@@ -127,7 +127,7 @@ func (a *Authenticator) checkMapping(access meta.Access, l *login) error {
 	if t == nil {
 		return nil
 	}
-	if a.CheckTrust(t.GetIssuer(), policy.ClaimsOf(t)) != nil || a.issuerChanged(access, t.GetIssuer(), l.Trust, t.GetSince()) {
+	if a.CheckTrust(t.GetIssuer(), policy.ClaimsOf(t)) != nil || a.issuerChanged(access, t.GetIssuer(), t.GetSince()) {
 		return unauthenticated("%s logged in by the issuer %s, which this node's configuration no longer allows", l.Subject, t.GetIssuer())
 	}
 	return nil
@@ -136,19 +136,22 @@ func (a *Authenticator) checkMapping(access meta.Access, l *login) error {
 const issuerAdvice = "correct the claims for the new issuer or, if they are still right, remove the mapping and add it again"
 
 // issuerChanged reports whether an issuer had another URL when a policy revision added a mapping. It ignores trailing slashes.
-func (a *Authenticator) issuerChanged(access meta.Access, issuer, mappingID string, revision uint64) bool {
-	now := strings.TrimRight(a.cfg.IssuerURLs[issuer], "/")
-	differs := func(then string) bool { return then != "" && now != "" && strings.TrimRight(then, "/") != now }
-	return differs(a.cfg.Elsewhere.MappingURLs.load()[mappingID]) || differs(access.IssuerURL(issuer, revision))
+func (a *Authenticator) issuerChanged(access meta.Access, issuer string, revision uint64) bool {
+	if a.cfg.IssuerURLs[issuer] == "" && !a.cfg.Standby { // a standby has only the records of the other site
+		issuer += meta.PerSite
+	}
+	then, now := access.IssuerURL(issuer, revision), a.cfg.IssuerURLs[issuer]
+	return then != "" && now != "" && strings.TrimRight(then, "/") != strings.TrimRight(now, "/")
 }
 
 // checkIssuerURLs reports the robots with a mapping for which issuerChanged is true.
 func (a *Authenticator) checkIssuerURLs(context.Context) error {
 	var robots []string
 	_ = a.viewLocal(func(v *meta.View) error { // other checks report an unreadable state
-		for issuer := range a.cfg.IssuerURLs {
+		for name := range a.cfg.IssuerURLs {
+			issuer := strings.TrimSuffix(name, meta.PerSite)
 			for _, t := range v.Access().Rules().Mappings(issuer) {
-				if a.issuerChanged(v.Access(), issuer, t.ID, t.Since) {
+				if a.issuerChanged(v.Access(), issuer, t.Since) {
 					robots = append(robots, t.Subject)
 				}
 			}

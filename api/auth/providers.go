@@ -28,8 +28,6 @@ type Elsewhere struct {
 	MaxFailures int
 	// FailureWindow is how long after the last failed bind the count resets (auth.ldap.failurewindow). Required with MaxFailures.
 	FailureWindow time.Duration
-	// MappingURLs detects a change of Config.IssuerURLs during an upgrade. It may be nil.
-	MappingURLs *MappingURLs
 }
 
 var (

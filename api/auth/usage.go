@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -48,8 +49,8 @@ func (a *Authenticator) Run(ctx context.Context) error {
 	}
 	health.Watch(health.Part(ctx, "htpasswd"), a.checkReservedLines)
 	health.Watch(health.Part(ctx, "issuers"), a.checkIssuerURLs)
-	left := &leaverCheck{}
-	_ = errors.Join(a.recordMappingURLs(), a.revokeLines(ctx)) // the first round repeats a failed call
+	left, unmarked := &leaverCheck{}, maps.Clone(a.cfg.IssuerURLs)
+	_ = errors.Join(a.markIssuers(ctx, unmarked), a.revokeLines(ctx)) // the first round repeats a failed call
 	tick := time.NewTicker(flushInterval)
 	defer tick.Stop()
 	for {
@@ -67,7 +68,7 @@ func (a *Authenticator) Run(ctx context.Context) error {
 		if meta.KindOf(err) == metav1.Kind_KIND_UNSUPPORTED { // the uses stay queued until the upgrade is finalized
 			err = nil
 		}
-		health.Done(ctx, errors.Join(err, a.recordMappingURLs()), time.Now().Add(flushInterval))
+		health.Done(ctx, errors.Join(err, a.markIssuers(ctx, unmarked)), time.Now().Add(flushInterval))
 	}
 }
 

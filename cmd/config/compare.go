@@ -100,24 +100,32 @@ func (s *sections) withoutFiles() (entries []map[string]any) {
 
 // Security returns the Shared settings that a standby compares with its primary site, and the IssuerURLs, sorted by name.
 func (l *Loaded) Security() (out []*metav1.NamedSetting) {
-	shared := l.Shared()
+	shared, urls := l.Shared(), l.IssuerURLs()
+	for name, url := range urls {
+		if path, perSite := strings.CutSuffix(join(oidcPath, name), meta.PerSite); perSite {
+			shared[path] = strings.Replace(shared[path], " issuer:"+url, "", 1)
+		}
+	}
 	for _, name := range slices.Sorted(maps.Keys(shared)) {
 		if name == "auth" || isAmong(name, securityKeys) {
 			out = append(out, &metav1.NamedSetting{Name: name, Value: shared[name]})
 		}
 	}
-	urls := l.IssuerURLs()
 	for _, name := range slices.Sorted(maps.Keys(urls)) {
 		out = append(out, &metav1.NamedSetting{Name: meta.IssuerSetting + name, Value: urls[name]})
 	}
 	return out
 }
 
-// IssuerURLs returns the URLs of the issuers for workloads, by name.
+// IssuerURLs returns the URLs of the issuers for workloads, by name. meta.PerSite follows the names of Kubernetes clusters.
 func (c *Config) IssuerURLs() map[string]string {
 	urls := map[string]string{}
 	for _, e := range c.Auth.OIDC {
-		if url := e.Settled().Issuer; url != "" && e.People == nil {
+		switch url := e.Settled().Issuer; {
+		case url == "" || e.People != nil:
+		case e.Profile == "kubernetes":
+			urls[e.Name+meta.PerSite] = url
+		default:
 			urls[e.Name] = url
 		}
 	}

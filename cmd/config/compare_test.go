@@ -44,3 +44,16 @@ func TestLocalAndSecurityKeysNameSettings(t *testing.T) {
 		}
 	}
 }
+
+func TestKubernetesIssuerIsOnlyASettingOfItsSite(t *testing.T) {
+	l := mustParse(t, "version: 0.1\nauth: {oidc: [{name: k, profile: kubernetes, audience: reg, issuer: 'https://one.test'}]}\n")
+	var names []string
+	for _, s := range l.Security() {
+		if strings.Contains(s.GetValue(), "one.test") {
+			names = append(names, s.GetName())
+		}
+	}
+	if !slices.Equal(names, []string{"the issuer of auth.oidc.k (per site)"}) {
+		t.Errorf("these settings have the URL: %q", names)
+	}
+}

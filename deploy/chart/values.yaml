@@ -134,7 +134,7 @@ credentialProvider:
   audience: ""
   # The issuer in `kubectl get --raw /.well-known/openid-configuration`. Default: https://kubernetes.default.svc.CLUSTERDOMAIN.
   issuer: ""
-  # The name of the issuer in auth.oidc and in trust mappings. A standby site with another issuer needs another name.
+  # The name of the issuer in auth.oidc and in trust mappings. Sites with the same name share the mappings.
   name: kubernetes
 
 # Peer-to-peer distribution: an agent on each machine shares large layers with the other machines. It needs containerd.

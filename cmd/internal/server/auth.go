@@ -2,14 +2,10 @@ package server
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"os"
-	"path/filepath"
 
 	"github.com/pontoon-registry/pontoon/api"
 	"github.com/pontoon-registry/pontoon/api/auth"
-	"github.com/pontoon-registry/pontoon/cluster/disk"
 	"github.com/pontoon-registry/pontoon/meta"
 )
 
@@ -20,9 +16,6 @@ func (r *registry) openAuth(context.Context) (err error) {
 	}
 	c := r.cfg.ForAuth(r.metrics, r.log)
 	c.Elsewhere, c.IssuerURLs = r.providers.Elsewhere, r.cfg.IssuerURLs()
-	if c.Elsewhere.MappingURLs, err = readMappingURLs(filepath.Join(r.cfg.Cluster.DataDir, "issuers.json")); err != nil {
-		return err
-	}
 	c.Ledger, c.Keys, c.Sealer = r.ledger, r.secrets.trust.TokenKeys, r.secrets.trust
 	if r.isMember() {
 		c.NodeID, c.Provision = r.node.ID(), r.personalProjects()
@@ -33,16 +26,6 @@ func (r *registry) openAuth(context.Context) (err error) {
 		return err
 	}
 	return r.providers.watchLDAP(r.auth, r.metrics)
-}
-
-// readMappingURLs reads a file that exists only if the node had trust mappings during an upgrade.
-func readMappingURLs(path string) (*auth.MappingURLs, error) {
-	urls := &auth.MappingURLs{Save: func(byID map[string]string) error { return disk.WriteJSON(path, byID) }}
-	err := disk.ReadJSON(path, &urls.ByID)
-	if err != nil && !errors.Is(err, os.ErrNotExist) {
-		return nil, fmt.Errorf("read the issuer URLs of trust mappings: %w", err)
-	}
-	return urls, nil
 }
 
 // openAccountUpdates registers the leader jobs for the accounts of identity providers, and the health check of the LDAP job.

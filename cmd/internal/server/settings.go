@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"math"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -153,7 +154,12 @@ func (r *registry) differencesFrom(v *meta.View) map[string]string {
 	found, primary := map[string]string{}, v.Access().SecuritySettings()
 	for _, own := range r.comparedSettings() {
 		name := own.GetName()
-		if value, known := primary[name]; known && value != own.GetValue() {
+		value, known := primary[name]
+		if issuer, ok := strings.CutPrefix(name, meta.IssuerSetting); ok {
+			value = v.Access().IssuerURL(issuer, math.MaxUint64) // unlike the settings, it is recorded during an upgrade too
+			known = value != "" && !strings.HasSuffix(issuer, meta.PerSite)
+		}
+		if known && value != own.GetValue() {
 			found[name] = fmt.Sprintf("%s is %q on this standby node, and %q at the primary site: %s",
 				name, own.GetValue(), value, differenceAdvice(name))
 		}
