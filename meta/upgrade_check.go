@@ -65,6 +65,9 @@ var upgradeChecks = []upgradeCheck{
 		"sha256-DIGEST in these repositories", "pin the images that are in use, or protect those tags from deletion"},
 	{version12, (*View).repositoriesKeepingFormerTags, "makes retention keep the former images of protected tags in these repositories",
 		"allow the deletion of tags that move with each build"},
+	{version12, (*View).namesOfRemovedLines, "rejects new lines with the names of these removed htpasswd users, whose roles pass to " +
+		"any namesake until then",
+		"remove the roles of users who have left, and run `pontoon user confirm NAME` afterwards for the others"},
 	{version12, (*View).ExpiringAutomations, "stops these objects, whose creators no longer log in by single sign-on", SignOnAdvice},
 	{version12, (*View).ExpiringTokens, "suspends these tokens, whose users no longer log in by single sign-on", TokenSignOnAdvice},
 	{NewestVersion, (*View).storedOptions, "enables these options, which an older node stored and ignored",
@@ -260,7 +263,7 @@ func (v *View) namesWithoutUsers(known *KnownUsers) []string {
 		return nil
 	}
 	return slices.DeleteFunc(v.rules.NamedUsers(), func(subject string) bool {
-		return access.hasUser(subject) || (known != nil && known.IsCurrent(subject))
+		return access.hasUser(subject) || access.roleMarker(subject).Secret != nil || (known != nil && known.IsCurrent(subject))
 	})
 }
 

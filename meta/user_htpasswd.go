@@ -23,6 +23,7 @@ const htpasswdRecords, removedLines = "htpasswd file", "removed line"
 
 // lastRemovalKey returns the key of a Secret with the last removed line of a name, the nodes that recorded it, and the epoch as its
 // description. Its source is FileUnset or empty. The row outlasts the deletion of the user, because old copies of the file do.
+// The lines that the other nodes had at that time follow the removed line, separated by spaces, because salts can differ.
 func lastRemovalKey(subject string) []byte {
 	return addName(nameKey(nil, rangeExternalID, "last removal"), subject)
 }
@@ -83,7 +84,22 @@ func (a Access) RemovedLine(subject string) string {
 
 // LastRemovedLine is like RemovedLine, but also returns the line of a user who had no roles or was deleted.
 func (a Access) LastRemovedLine(subject string) string {
-	return cmp.Or(a.RemovedLine(subject), lookup[metav1.Secret](a.r, lastRemovalKey(subject)).GetRemovedLine())
+	return cmp.Or(a.RemovedLine(subject), cmp.Or(a.linesOfLastRemoval(subject)...))
+}
+
+func (a Access) linesOfLastRemoval(subject string) []string {
+	return strings.Fields(lookup[metav1.Secret](a.r, lastRemovalKey(subject)).GetRemovedLine())
+}
+
+// IsRemovedLine reports whether a line is the LastRemovedLine, or another node's line of the same user.
+func (a Access) IsRemovedLine(subject, line string) bool {
+	return line == a.LastRemovedLine(subject) || slices.Contains(a.linesOfLastRemoval(subject), line)
+}
+
+// recordedLines returns the distinct lines that the nodes have recorded for a user, sorted.
+func (a Access) recordedLines(subject string) []string {
+	lines := slices.Compact(slices.Sorted(maps.Values(a.htpasswdLines(subject))))
+	return slices.DeleteFunc(lines, func(line string) bool { return line == "" })
 }
 
 // ReservedHtpasswdNames returns the subjects that have a RemovedLine and roles. It leaves a store error to View.Err.
@@ -122,16 +138,10 @@ func (a Access) htpasswdLines(subject string) map[string]string {
 }
 
 // hasHtpasswdLine reports whether any node has recorded a line of a user, and not its removal.
-func (a Access) hasHtpasswdLine(subject string) bool {
-	for _, line := range a.htpasswdLines(subject) {
-		if line != "" {
-			return true
-		}
-	}
-	return false
-}
+func (a Access) hasHtpasswdLine(subject string) bool { return len(a.recordedLines(subject)) > 0 }
 
 // RejectsLine reports whether a line of a node's file has a name that is reserved for an account, a renamed user or a removed line.
+// node is empty on a standby. Another site accepts only a recorded line for a removed name, because its file may have its own salts.
 // A line that has replaced an account before version 12 stays valid on all nodes. It leaves a store error to View.Err.
 func (a Access) RejectsLine(subject, node, line string) bool {
 	if line == "" || a.system.GetVersion() < version12 || a.IgnoresHtpasswd(subject) {
@@ -140,12 +150,16 @@ func (a Access) RejectsLine(subject, node, line string) bool {
 	if a.Account(subject) != nil {
 		return !a.hasHtpasswdLine(subject) && !a.usedBeforeUpgrade(subject, line)
 	}
-	reserved, last := a.RemovedLine(subject), lookup[metav1.Secret](a.r, lastRemovalKey(subject))
-	if line == reserved || line == last.GetRemovedLine() { // A new node or another site may have an old copy of the file.
+	last, own := lookup[metav1.Secret](a.r, lastRemovalKey(subject)), a.HtpasswdLine(subject, node)
+	isOtherSite := node == "" || last.GetDescription() != a.system.GetEpoch()
+	if a.IsRemovedLine(subject, line) { // A new node or another site may have an old copy of the file.
 		knowsUser := slices.Contains(last.GetNodes(), node) || a.r.has(addName(htpasswdUserKey(subject), node))
-		return !knowsUser || last.GetDescription() != a.system.GetEpoch()
+		return !knowsUser || isOtherSite
 	}
-	return line != a.HtpasswdLine(subject, node) && a.RejectsNewLines(subject)
+	if last != nil && isOtherSite && own == "" && !slices.Contains(a.recordedLines(subject), line) {
+		return true
+	}
+	return line != own && a.RejectsNewLines(subject)
 }
 
 // RejectsNewLines reports whether a name is reserved for a removed line or a renamed user. It leaves a store error to View.Err.
@@ -183,20 +197,25 @@ func (t accounts) noteHtpasswdUser(c *metav1.NotePassword) {
 	line, unset := strings.CutSuffix(c.GetId(), FileUnset)
 	key, access := addName(htpasswdUserKey(subject), node), t.tx.access()
 	row := &metav1.SecretName{Subject: subject, Id: line}
-	isRepeated := line == access.LastRemovedLine(subject)
+	isRepeated := access.IsRemovedLine(subject, line)
 	switch {
 	case !isRepeated && access.HtpasswdLine(subject, node) == "" && access.RejectsLine(subject, node, line):
 		return // a rejected line must not replace the records of the name's user
 	case c.GetRemoved():
 		row.Id = ""
-		removal := &metav1.Secret{RemovedLine: line, Nodes: []string{node}}
+		lines := access.linesOfLastRemoval(subject)
+		if !slices.Contains(lines, line) {
+			isOfEarlierUser := func(other string) bool { return access.IsRemovedLine(subject, other) }
+			lines = append([]string{line}, slices.DeleteFunc(access.recordedLines(subject), isOfEarlierUser)...)
+		}
+		removal := &metav1.Secret{RemovedLine: strings.Join(slices.Compact(lines), " "), Nodes: []string{node}}
 		if unset && (isRepeated || access.RemovedLine(subject) != "") {
 			removal.Source = lookup[metav1.Secret](access.r, lastRemovalKey(subject)).GetSource()
 		} else if unset && line != UnknownLine {
 			removal.Source = FileUnset
 		}
 		if access.RemovedLine(subject) == "" {
-			t.tx.put(removedLineKey(subject), &metav1.Secret{RemovedLine: line})
+			t.tx.put(removedLineKey(subject), &metav1.Secret{RemovedLine: lines[0]})
 		}
 		t.suspendLine(subject, removal, t.tx.index)
 	case access.NeedsLineRecord(subject, node, line):
@@ -210,13 +229,14 @@ func (t accounts) noteHtpasswdUser(c *metav1.NotePassword) {
 	t.tx.put(key, row)
 }
 
-// suspendLine records a removal, and ties the personal tokens from up to a log index to its line.
+// suspendLine records a removal, and ties the personal tokens from up to a log index to its first line.
 func (t accounts) suspendLine(subject string, removal *metav1.Secret, index uint64) {
 	removal.Description = t.tx.system.GetEpoch()
 	t.tx.put(lastRemovalKey(subject), removal)
+	line, _, _ := strings.Cut(removal.GetRemovedLine(), " ")
 	for _, s := range t.secretsOf(subject) {
 		if !s.Password() && s.GetSource() == "" && s.GetRemovedLine() == "" && s.GetCreated().GetIndex() <= index {
-			s.RemovedLine, s.Nodes = removal.GetRemovedLine(), removal.GetNodes()
+			s.RemovedLine, s.Nodes = line, removal.GetNodes()
 			t.tx.put(secretKey(nil, subject, s.ID), s.Secret)
 		}
 	}
@@ -224,12 +244,16 @@ func (t accounts) suspendLine(subject string, removal *metav1.Secret, index uint
 
 // resumeLine lets any line of a name have the roles and personal tokens that are tied to a line.
 func (t accounts) resumeLine(subject, line string) {
-	if t.tx.access().LastRemovedLine(subject) == line {
+	access, lines := t.tx.access(), []string{line}
+	if last := access.linesOfLastRemoval(subject); slices.Contains(last, line) {
+		lines = last
+	}
+	if slices.Contains(lines, access.LastRemovedLine(subject)) {
 		t.releaseRemovedLine(subject)
 		t.tx.del(lastRemovalKey(subject))
 	}
 	for _, s := range t.secretsOf(subject) {
-		if s.GetRemovedLine() == line {
+		if slices.Contains(lines, s.GetRemovedLine()) {
 			s.RemovedLine, s.Nodes = "", nil
 			t.tx.put(secretKey(nil, subject, s.ID), s.Secret)
 		}

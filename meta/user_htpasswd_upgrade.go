@@ -2,6 +2,7 @@ package meta
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 	"strings"
 
@@ -11,7 +12,7 @@ import (
 
 // Below version 12, a node records the removal of an htpasswd user with a marker: the row of a password whose ID is no fingerprint.
 // Older releases store such rows too. A marker suspends the user's earlier personal tokens on the nodes that recorded it.
-// Finalization converts the markers to removals, which apply to all nodes.
+// Finalization converts the markers to removals, which apply to all nodes and reserve the roles.
 
 // markerSeparator separates the ID of a token from the removed line in the ID of a marker.
 const markerSeparator = "-removed-"
@@ -76,12 +77,40 @@ func (a Access) MissingMarkers(node string, inFile func(subject string) bool, la
 		}
 		notes = append(notes, &metav1.NotePassword{Subject: s.Subject, Id: id})
 	}
+	for _, subject := range slices.Sorted(maps.Keys(lastLines)) {
+		if ids[subject] == "" && !a.IsDisabled(subject) && a.hasRolesOrAutomations(subject) {
+			id := cmp.Or(a.roleMarker(subject).ID, "roles"+markerSeparator+lastLines[subject])
+			notes = append(notes, &metav1.NotePassword{Subject: subject, Id: id})
+		}
+	}
 	return notes
+}
+
+// roleMarker returns the first marker that shows that the roles of a name belong to a removed line, or the zero value.
+func (a Access) roleMarker(subject string) SecretItem {
+	markers := a.secretsWhere(subject, func(s SecretItem) bool { return s.MarkedLine() != "" && s.MarkedLine() != UnknownLine })
+	if len(markers) == 0 || a.IgnoresHtpasswd(subject) || !a.hasRolesOrAutomations(subject) {
+		return SecretItem{}
+	}
+	return markers[0]
+}
+
+// namesOfRemovedLines returns the subjects that have a roleMarker.
+func (v *View) namesOfRemovedLines(int64) (subjects []string) {
+	for _, s := range v.Access().secretsWhere("", func(s SecretItem) bool { return s.MarkedLine() != "" }) {
+		if v.Access().roleMarker(s.Subject).ID == s.ID {
+			subjects = append(subjects, s.Subject)
+		}
+	}
+	return subjects
 }
 
 // convertMarkers replaces the markers with removals.
 func (t accounts) convertMarkers() {
 	for _, s := range t.tx.access().secretsWhere("", func(s SecretItem) bool { return s.MarkedLine() != "" }) {
+		if access := t.tx.access(); access.roleMarker(s.Subject).ID == s.ID && !access.hasUser(s.Subject) {
+			t.tx.put(removedLineKey(s.Subject), &metav1.Secret{RemovedLine: s.MarkedLine()})
+		}
 		t.suspendLine(s.Subject, &metav1.Secret{RemovedLine: s.MarkedLine(), Nodes: s.GetNodes()}, s.GetCreated().GetIndex())
 		t.tx.del(secretKey(nil, s.Subject, s.ID))
 	}

@@ -150,7 +150,29 @@ func (a *Authenticator) recheck(ctx context.Context) error {
 	if mostAreLost { // A wrong base would reserve the roles for namesakes.
 		return err
 	}
-	return cmp.Or(err, a.reserveNamedUsers(ctx))
+	return cmp.Or(err, a.reserveNamedUsers(ctx), a.checkFormerHtpasswdUsers(ctx))
+}
+
+// checkFormerHtpasswdUsers reports the entries whose names are reserved for removed lines. checkReservedLines covers a removed file.
+func (a *Authenticator) checkFormerHtpasswdUsers(ctx context.Context) error {
+	var reserved, lockedOut []string
+	a.readLocal(func(access meta.Access) {
+		reserved = slices.DeleteFunc(access.ReservedHtpasswdNames(), func(subject string) bool {
+			hasUser := access.Account(subject) != nil || access.User(subject) != nil || a.users.snapshot().hasSubject(subject)
+			return hasUser || access.UnsetLine(subject) != "" || access.IsDisabled(subject)
+		})
+	})
+	for _, subject := range reserved {
+		health.Progress(ctx)
+		p, err := a.cfg.Elsewhere.Directory.Lookup(ctx, strings.TrimPrefix(subject, policy.KindUser))
+		if errors.Is(err, ErrUnavailable) {
+			break // the directory's own health check reports an outage
+		}
+		if err == nil && policy.KindUser+p.Name == subject {
+			lockedOut = append(lockedOut, subject)
+		}
+	}
+	return listProblem("directory entries cannot log in, because their names belong to removed htpasswd lines", lockedOut, lockedOutAdvice)
 }
 
 // reserveNamedUsers calls ReserveName for the names that have a role or are disabled.

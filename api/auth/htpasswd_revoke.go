@@ -56,8 +56,11 @@ func (a *Authenticator) checkUser(access meta.Access, l *login) error {
 	case set.lines[name] == "":
 		return unauthenticated("%s is not in the htpasswd file", l.Subject)
 	case a.rejectsLine(access, name):
-		return unauthenticated("the name %s is reserved for a former user: ask an admin to run `pontoon user confirm NAME` "+
-			"if you are the same person, or `pontoon user delete NAME --remove-roles` if you are not", l.Subject)
+		advice := reservedAdvice
+		if access.RenamedTo(l.Subject) != "" {
+			advice = renamedAdvice
+		}
+		return unauthenticated("the name %s is reserved for a former user: ask an admin to %s", l.Subject, advice)
 	case l.line == "" || l.line == set.lines[name]:
 	case l.Secret == "" || a.isRowOutdated(set, meta.SecretItem{Subject: l.Subject, ID: l.line, Secret: l.row}):
 		return unauthenticated("the password of %s has changed", l.Subject)
@@ -152,9 +155,11 @@ func (a *Authenticator) recordUsers(ctx context.Context) error {
 }
 
 // removedUsers returns the last lines of the tracked users who have left this node's file. A user who returns with another line may
-// be another person, and does not get the tokens.
-func (a *Authenticator) removedUsers(access meta.Access, set *userSet, removed []*metav1.RevokeSecret) map[string]string {
-	former := map[string]string{}
+// be another person, and does not get the tokens. replaced has the users whose lines have changed without a removal.
+func (a *Authenticator) removedUsers(
+	access meta.Access, set *userSet, removed []*metav1.RevokeSecret,
+) (former map[string]string, replaced []string) {
+	former = map[string]string{}
 	for _, line := range removed {
 		former[line.GetSubject()] = line.GetId()
 	}
@@ -166,10 +171,16 @@ func (a *Authenticator) removedUsers(access meta.Access, set *userSet, removed [
 	for line, name := range set.former {
 		former[policy.KindUser+name] = line
 	}
+	for subject, line := range former {
+		isChanged := !strings.HasSuffix(line, set.lineOf(subject)) // the ID of a marker ends with its line
+		if isChanged && a.inHtpasswd(access, strings.TrimPrefix(subject, policy.KindUser)) {
+			replaced = append(replaced, subject)
+		}
+	}
 	maps.DeleteFunc(former, func(subject, _ string) bool {
 		return set.hasSubject(subject) || !a.tracksUser(access, subject)
 	})
-	return former
+	return former, replaced
 }
 
 // revokeLines revokes the rows of lines that this node no longer has, and records the removed users. It runs once for each version
@@ -184,6 +195,7 @@ func (a *Authenticator) revokeLines(ctx context.Context) error {
 	}
 	var removed []*metav1.RevokeSecret
 	var users map[string]string
+	var replaced []string
 	var markers []*metav1.NotePassword
 	err := a.cfg.Ledger.View(ctx, meta.Read{}, func(v *meta.View) error {
 		_ = v.Access().EachSecret("", func(s meta.SecretItem) bool {
@@ -192,7 +204,7 @@ func (a *Authenticator) revokeLines(ctx context.Context) error {
 			}
 			return true
 		})
-		users = a.removedUsers(v.Access(), set, removed)
+		users, replaced = a.removedUsers(v.Access(), set, removed)
 		if v.Access().Identities() != nil {
 			if a.cfg.Path != "" { // an import could not end the suspension before finalization
 				markers = v.Access().MissingMarkers(a.cfg.NodeID, set.hasSubject, users)
@@ -221,6 +233,10 @@ func (a *Authenticator) revokeLines(ctx context.Context) error {
 	}
 	if err := a.noteLines(ctx, users, true); err != nil {
 		return err
+	}
+	if len(replaced) > 0 {
+		a.cfg.Log.Warn("htpasswd: changed lines count as password changes, and keep their roles and tokens: for another person, "+
+			"remove the line, run `pontoon user delete NAME --remove-roles`, and add it again", "users", strings.Join(replaced, ", "))
 	}
 	set.revoked.Store(true)
 	return nil

@@ -1,6 +1,7 @@
 package auth
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -119,19 +120,42 @@ func (a *Authenticator) memberID() string {
 	return a.cfg.NodeID
 }
 
-// checkReservedLines reports the names for which rejectsLine is true.
+// The advice for a name that is reserved for a former user, a renamed user, or a user of a former htpasswd file.
+const (
+	reservedAdvice = "run `pontoon user delete NAME --remove-roles` if the line is for another person, " +
+		"and `pontoon user confirm NAME` if it is for the same person or is still ignored"
+	renamedAdvice = "give the line another name, or remove the name from the files that grant roles " +
+		"and free it with `pontoon user delete NAME --remove-roles`"
+	lockedOutAdvice = "run `pontoon user delete NAME --remove-roles` for users who have left, " +
+		"and `pontoon user move NAME --source SOURCE` for the others"
+)
+
+// checkReservedLines reports the names for which rejectsLine is true, and the users with roles whose file is no longer configured.
 func (a *Authenticator) checkReservedLines(context.Context) error {
-	var names []string
+	var reserved, renamed, lockedOut []string
 	a.readLocal(func(access meta.Access) {
 		for name := range a.users.snapshot().lines {
-			if a.rejectsLine(access, name) {
-				names = append(names, name)
+			switch {
+			case !a.rejectsLine(access, name):
+			case access.RenamedTo(policy.KindUser+name) != "":
+				renamed = append(renamed, name)
+			default:
+				reserved = append(reserved, name)
 			}
 		}
+		lockedOut = slices.DeleteFunc(access.ReservedHtpasswdNames(), func(subject string) bool {
+			return access.UnsetLine(subject) == "" || access.IsDisabled(subject)
+		})
 	})
-	return listProblem("htpasswd lines are ignored, because their names belong to other or former users", names,
-		"remove the lines of users who have left, or free a name with `pontoon user delete NAME --remove-roles`; for the same person, "+
-			"run `pontoon user confirm NAME` after a removed line, or `pontoon user delete NAME` to end an LDAP or OIDC login")
+	return cmp.Or(
+		listProblem("htpasswd lines are ignored, because their names belong to other or former users", reserved,
+			"remove the lines of users who have left; otherwise "+reservedAdvice+
+				"; to replace a person's LDAP or OIDC login, run `pontoon user delete NAME` instead"),
+		listProblem("htpasswd lines are ignored, because they have the former names of renamed users", renamed, renamedAdvice),
+		listProblem("users with roles cannot log in, because auth.htpasswd was removed", lockedOut,
+			lockedOutAdvice+"; `pontoon user move --all-from htpasswd --source SOURCE` moves all, "+
+				"and `pontoon user import FILE` makes them local users"),
+	)
 }
 
 // CheckNewUser rejects a name for a new local user that is invalid, or belongs to a user whom the metadata may not know yet.

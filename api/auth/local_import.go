@@ -60,7 +60,8 @@ func (a *Authenticator) ReadHtpasswd(ctx context.Context, file []byte) (users []
 // checkUnsetLine rejects a new hash for a user of a file that is no longer configured, because an import keeps the roles and tokens.
 func (a *Authenticator) checkUnsetLine(name string, hash []byte) error {
 	return a.viewLocal(func(v *meta.View) error {
-		if line := v.Access().UnsetLine(policy.KindUser + name); line != "" && line != fingerprint(name, hash) {
+		subject := policy.KindUser + name
+		if v.Access().UnsetLine(subject) != "" && !v.Access().IsRemovedLine(subject, fingerprint(name, hash)) {
 			return errors.New("the former htpasswd file had another hash for the name: first confirm or delete that user")
 		}
 		return v.Err()

@@ -1,0 +1,110 @@
+package auth
+
+import (
+	"log/slog"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+func TestTokensResumeIfTheNodesHadDifferentSalts(t *testing.T) {
+	for _, confirmed := range []bool{true, false} {
+		synctest.Test(t, func(t *testing.T) {
+			l := newLedger(t, "put_node {node {id: 'n1'}}", "put_node {node {id: 'n2'}}")
+			joinAndLeave := func() (secret, line string) {
+				secret, line = l.issue("user:ann", ""), entry(t, "ann", "ann")
+				l.restart(t, "n1", entry(t, "ann", "ann"))
+				l.restart(t, "n2", line)
+				l.restart(t, "n1", "")
+				l.restart(t, "n2", "")
+				return secret, line
+			}
+			leaver, _ := joinAndLeave()
+			namesake, line := joinAndLeave()
+			if confirmed {
+				line = entry(t, "ann", "changed")
+				l.do(confirmAnn)
+			}
+			d := l.restart(t, "n1", line)
+			d.wantPull(as("ann", namesake), "yes")
+			d.wantPull(as("ann", leaver), "suspended")
+		})
+	}
+}
+
+func TestStandbyRejectsAnotherHashOfALeaver(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l, namesake := newLedger(t), entry(t, "ann", "namesake")
+		standby := func(line string) *testNode {
+			d := l.newNodeWithFile(t, "standby", file(t, line))
+			d.cfg.Standby = true
+			return d
+		}
+		l.restart(t, "n1", entry(t, "ann", "ann"))
+		stale := standby(entry(t, "ann", "ann"))
+		stale.wantPull(as("ann", "ann"), "yes")
+		l.restart(t, "n1", "")
+		stale.wantPull(as("ann", "ann"), "former user")
+		l.do("remove_roles {subject: 'user:ann'}")
+		l.restart(t, "n1", namesake)
+		stale.wantPull(as("ann", "ann"), "former user")
+		standby(namesake).wantPull(as("ann", "namesake"), "yes")
+	})
+}
+
+func TestLineWithARenamedNameGetsItsOwnAdvice(t *testing.T) {
+	withProviders(t, func(d *testNode, l *ledger, _ *fakeProviders) {
+		l.do(roleOfDan)
+		l.do("move_users {moves {subject: 'user:dan' new_subject: 'user:danny'}}")
+		d = l.restart(d.t, "n1", entry(d.t, "dan", "namesake"))
+		d.cfg.Sealer = sealerOf(oldKey)
+		d.wantPull(as("dan", "namesake"), "files that grant roles")
+		d.expect(d.checkReservedLines(d.t.Context()), "renamed users (1): dan")
+	})
+}
+
+func TestUsersWhoAreLockedOutByAMoveToLDAPAreReported(t *testing.T) {
+	for _, keepsFile := range []bool{true, false} {
+		withProviders(t, func(d *testNode, l *ledger, _ *fakeProviders) {
+			d.cfg.Sealer = sealerOf(oldKey)
+			l.do(roleOfDan)
+			l.restart(d.t, d.cfg.NodeID, entry(d.t, "dan", "d"))
+			check := d.recheck
+			if !keepsFile {
+				d.cfg.Path, check = "", d.checkReservedLines
+			}
+			d.expect(d.revokeLines(d.t.Context()), "nil")
+			d.expect(check(d.t.Context()), "(1): user:dan")
+			l.do("remove_roles {subject: 'user:dan'}")
+			d.expect(check(d.t.Context()), "nil")
+		})
+	}
+}
+
+func TestReplacedLineIsLogged(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l, log := newLedger(t), &strings.Builder{}
+		l.restart(t, "n1", entry(t, "ann", "ann"))
+		d := l.newNodeWithFile(t, "n1", file(t, entry(t, "ann", "namesake")))
+		d.cfg.Log = slog.New(slog.NewTextHandler(log, nil))
+		d.expect(d.revokeLines(t.Context()), "nil")
+		d.expect(log.String(), "user:ann")
+	})
+}
+
+func TestNamesakeBeforeFinalizationIsReportedAndThenRejected(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := newLedgerAtVersion11(t)
+		l.do("apply_policy {sections: 'rules' policy {rules {name: 'r' who: 'user:ann' role: 'admin' repositories: '**'}}}")
+		d := l.newNode(t, "n1").run()
+		d.setFile("")
+		d.setFile(entry(t, "ann", "namesake"))
+		d.wantUpgradeFinding(l, "user:ann")
+		l.do("raise_version {version: 12}")
+		time.Sleep(time.Minute)
+		d.wantPull(as("ann", "namesake"), "former user")
+		l.do(confirmAnn)
+		d.wantPull(as("ann", "namesake"), "yes")
+	})
+}
