@@ -326,6 +326,7 @@ func (a *Attempt) Keep(ctx context.Context) error {
 	return a.rewriteIfCollected(ctx, func() error {
 		p, err := a.closeWriter(ctx)
 		if err != nil {
+			a.discardIfStoreFull(ctx, err)
 			return err
 		}
 		return a.record(ctx, p, 0)

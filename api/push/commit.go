@@ -56,6 +56,7 @@ func (r *Repository) RepeatCommit(ctx context.Context, u *Upload, d meta.Digest)
 func (a *Attempt) commit(ctx context.Context, d meta.Digest) error {
 	cmd, err := a.finishBytes(ctx, d)
 	if err != nil {
+		a.discardIfStoreFull(ctx, err)
 		return err
 	}
 	if err := a.proposeCommit(ctx, cmd); err != nil {

@@ -15,7 +15,7 @@
 //   - A failed push leaves nothing that can be pulled, and can be retried from the start. After KIND_OUTCOME_UNKNOWN,
 //     however, the push may have succeeded.
 //   - An upload that exceeds a quota is cancelled, before its bytes are read if its length is known.
-//   - An upload whose first attempt fills the store is cancelled, and its bytes are then deleted without garbage collection.
+//   - An upload that fills the store is cancelled. Its bytes are deleted at once, unless a copy of the cluster may need them (GC-11).
 //   - Under the two-copy rule, a blob, mount or manifest succeeds only when two regions have its bytes. The second copy is written
 //     during the upload. If it is missing, the call waits up to 20 seconds, and then fails with KIND_UNAVAILABLE.
 //   - Content that is reported to exist is kept for the garbage collection grace period (GC-8).

@@ -11,6 +11,8 @@ import (
 	"testing/iotest"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/pontoon-registry/pontoon/blobs"
 	"github.com/pontoon-registry/pontoon/blobs/blobstest"
 	"github.com/pontoon-registry/pontoon/blobs/mem"
@@ -343,6 +345,43 @@ func TestUploadThatFillsTheStoreIsDeletedOnceItIsCancelled(t *testing.T) {
 		err := r.into.Blob(t.Context(), sumOf(content), -1, strings.NewReader(content))
 		if !errors.Is(err, blobs.ErrNoRoom) || (r.stored() == 0) != cancels {
 			t.Errorf("cancelled: %t: got %v, and %d objects remain", cancels, err, r.stored())
+		}
+	}
+}
+
+func TestEarlierChunksOfAnUploadThatFillsTheStoreAreDeleted(t *testing.T) {
+	for _, c := range []struct {
+		action    string
+		inherited bool
+	}{{"write", false}, {"close", false}, {"finish", false}, {"write", true}} {
+		r, ctx := newRig(t), t.Context()
+		id, _, err := r.into.Open(ctx, meta.SHA256)
+		must(t, err)
+		sendChunk := func(last bool) error {
+			var u *Upload
+			must(t, r.View(ctx, meta.Read{}, func(v *meta.View) (err error) {
+				u, err = r.into.Upload(v, id)
+				return err
+			}))
+			if c.inherited {
+				u.Upload = proto.CloneOf(u.Upload)
+				u.Opened.Index = 0 // before the only timeline
+			}
+			a := r.into.Attempt(u, 3)
+			defer a.End()
+			defer a.Abandon()
+			if err := a.Receive(ctx, strings.NewReader("abc")); err != nil {
+				return err
+			}
+			if last {
+				return a.Commit(ctx, sumOf("abcabc"))
+			}
+			return a.Keep(ctx)
+		}
+		must(t, sendChunk(false))
+		r.store.Set(blobstest.Fault{Action: c.action, Before: blobs.ErrNoRoom})
+		if err := sendChunk(c.action == "finish"); !errors.Is(err, blobs.ErrNoRoom) || (r.stored() > 0) != c.inherited || r.openUploads() > 0 {
+			t.Errorf("%+v: got %v; %d objects and %d uploads remain", c, err, r.stored(), r.openUploads())
 		}
 	}
 }

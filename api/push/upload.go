@@ -134,9 +134,9 @@ func (a *Attempt) cancelUpload(ctx context.Context) {
 }
 
 // discardIfStoreFull cancels an upload that has filled the store, and deletes its bytes, which would otherwise block other pushes
-// until it expires. It applies only if this attempt wrote all the bytes: a copy of the cluster may have committed earlier bytes.
+// until it expires.
 func (a *Attempt) discardIfStoreFull(ctx context.Context, cause error) {
-	if !errors.Is(cause, blobs.ErrNoRoom) || a.from.GetOffset() > 0 || a.saved.Size == 0 {
+	if !errors.Is(cause, blobs.ErrNoRoom) || a.saved.Size == 0 {
 		return
 	}
 	a.Abandon()
@@ -147,12 +147,31 @@ func (a *Attempt) discardIfStoreFull(ctx context.Context, cause error) {
 	}
 	a.cancelled = true
 	// Garbage collection repeats a deletion that fails.
+	_ = a.deleteUnsaved(ctx, a.store, a.written, nil)
+	if a.saved.MultipartID != "" { // This cannot affect a completed object.
+		_ = a.store.AbortMultipart(ctx, a.saved.MultipartKey, a.saved.MultipartID)
+	} else if a.mayBeInherited(ctx) {
+		a.cfg.Log.WarnContext(ctx, "the store is full, and a cancelled upload keeps its space, because a copy of this cluster may have "+
+			"completed it: enlarge the store, or see `pontoon gc status`", "upload", a.id, "bytes", a.saved.Size)
+		return
+	}
 	for _, piece := range a.saved.Pieces {
 		_ = a.store.Delete(ctx, piece.Key)
 	}
-	if a.saved.MultipartID != "" {
-		_ = a.store.AbortMultipart(ctx, a.saved.MultipartKey, a.saved.MultipartID)
+}
+
+// mayBeInherited reports whether a copy of the cluster may have committed the upload's first piece as a layer (GC-11). That is
+// impossible if this attempt wrote it, or if the upload was opened in the current timeline.
+func (a *Attempt) mayBeInherited(ctx context.Context) bool {
+	if a.from.GetOffset() == 0 {
+		return false
 	}
+	var timelines []*metav1.Timeline
+	err := a.cfg.Ledger.View(ctx, meta.Read{Local: true}, func(v *meta.View) (err error) {
+		_, timelines, err = v.Timelines()
+		return err
+	})
+	return err != nil || len(timelines) == 0 || a.from.GetOpened().GetIndex() <= timelines[len(timelines)-1].GetAfter()
 }
 
 // endPrivate ends the attempt of a private upload and returns err. It cancels a failed upload. If the cluster did not
