@@ -119,7 +119,7 @@ func sentinelFor(code string, status int) error {
 		return blobs.ErrNotFound
 	case "InvalidPart", "InvalidPartOrder", "EntityTooSmall", "BadDigest", "XAmzContentChecksumMismatch":
 		return blobs.ErrCorrupt
-	case "EntityTooLarge", "QuotaExceeded", "XMinioStorageFull", "InsufficientStorage":
+	case "EntityTooLarge", "QuotaExceeded", "XMinioStorageFull", "XMinioAdminBucketQuotaExceeded", "InsufficientStorage":
 		return blobs.ErrNoRoom
 	case "SlowDown", "RequestTimeout", "RequestTimeTooSkewed", "ServiceUnavailable", "InternalError", "Throttling",
 		"ThrottlingException", "ConditionalRequestConflict", "OperationAborted", "IncompleteBody":

@@ -35,6 +35,8 @@ var errorHints = map[string]string{
 	// A 400 without an S3 error code.
 	"BadRequest": "the store could not parse the request: if it uses HTTPS, begin regionendpoint with https://",
 
+	"XMinioAdminBucketQuotaExceeded": hintFull,
+
 	"SecondLevelDomainForbidden": hintNoPathStyle, // Alibaba
 	"PathStyleDomainForbidden":   hintNoPathStyle, // Tencent
 	"InvalidPathAccess":          hintNoPathStyle, // Volcengine
@@ -45,7 +47,8 @@ const (
 	hintDenied      = "access is denied: check the policies of the bucket and of the user that owns the access key"
 	hintNoPathStyle = "the store requires the bucket name in the host name: set forcepathstyle: false"
 	hintEncryption  = "the store cannot use the requested encryption: check encrypt and keyid"
-	hintFull        = "the store is full, or a quota is exceeded: raise it, or see `pontoon gc run`"
+	hintFull        = "the store is full, or a quota is exceeded: raise it, or see `pontoon gc run`. " +
+		"In a versioned bucket, deleted objects use space until their versions expire"
 )
 
 // Refusal returns advice for the operator if err indicates a problem that affects all requests, such as invalid

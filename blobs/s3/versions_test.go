@@ -325,3 +325,18 @@ func TestHeadsAndProbesAreNeitherUndeletedNorLockedAgain(t *testing.T) {
 		}
 	}
 }
+
+func TestDeletingTheReserveFreesItsSpaceInAVersionedBucket(t *testing.T) {
+	b := newLockedBucket(t, 0, Config{})
+	for name, want := range map[string]int{"pontoon-reserve-0": 0, "pontoon-owner.json": 2} {
+		_, err := b.plain.PutIfAbsent(t.Context(), name, []byte("content"))
+		b.check(err)
+		b.check(b.plain.DeleteObject(t.Context(), name))
+		if got := b.versions(objectsPrefix + name); len(got) != want {
+			t.Errorf("%s has the versions %v, want %d", name, got, want)
+		}
+	}
+	if err := sentinelFor("XMinioAdminBucketQuotaExceeded", 400); !errors.Is(err, blobs.ErrNoRoom) {
+		t.Errorf("MinIO's bucket quota is reported as %v", err)
+	}
+}

@@ -14,7 +14,7 @@ import (
 // The reserve occupies the space that garbage collection needs to update the ownership marker of a full store. It has several
 // objects, so that most of it can be restored afterwards.
 const (
-	reservePrefix                     = "pontoon-reserve-"
+	reservePrefix                     = "pontoon-reserve-" // Package s3 deletes all versions of these objects.
 	reserveObjects, reserveObjectSize = 4, 64 << 10
 	reserveInterval                   = time.Hour
 )
@@ -50,7 +50,8 @@ func (s *Store) withReserve(ctx context.Context, write func() error) error {
 	}
 	err := write()
 	if errors.Is(err, blobs.ErrNoRoom) {
-		return fmt.Errorf("raise the store's quota or free 1 MiB, because deleting needs a small write first: %w", err)
+		return fmt.Errorf("raise the store's quota or free 1 MiB, because deleting needs a small write first "+
+			"(in a versioned bucket, deleted objects use space until their versions expire): %w", err)
 	}
 	return err
 }
