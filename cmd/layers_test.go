@@ -91,7 +91,7 @@ var allowedImports = map[string][]string{
 	"cmd/internal/doctor":                {"api/ldap", "cmd/config", "cluster", "cluster/*", "blobs", "blobs/*", "meta", "meta/policy", "proto/*", "cmd/internal/p2p/agenthost", "api/words", "cmd/internal/jobs"},
 	"cmd/internal/harbor/harborcompat":   {"api", "api/anatomy", "api/auth", "api/await", "api/redact", "api/suggest", "meta", "meta/policy", "proto/*"},
 	"cmd/internal/tracing":               {"api/metrics", "blobs", "meta", "meta/units", "proto/*"},
-	"cmd/internal/pod":                   {"proto/*", "cmd/verb"},
+	"cmd/internal/pod":                   {"cmd/internal/recovery/verification", "proto/*", "cmd/verb"},
 	"cmd/internal/p2p/grant":             {"proto/*"},
 	"cmd/internal/p2p/tracker":           {"cmd/internal/p2p/grant", "proto/*"},
 	"cmd/internal/p2p/agentapi":          {"blobs", "cmd/internal/p2p/grant", "cmd/internal/p2p/tracker", "meta", "meta/policy", "proto/*"},

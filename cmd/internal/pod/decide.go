@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/pontoon-registry/pontoon/cmd/internal/recovery/verification"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 )
 
@@ -110,12 +111,14 @@ func decide(s scale, status *adminv1.GetStatusResponse) step {
 
 // isDispensable reports whether self cannot accept writes, and the other voters have a quorum. Waiting would then only delay its repair.
 func isDispensable(self *adminv1.Member, status *adminv1.GetStatusResponse) bool {
+	// A node that only has a broken link may be the last one that serves layers.
+	needsRepair := verification.LacksOnlyStore(self) || self.GetDisk().GetLow()
 	var others int32
 	for _, m := range status.GetMembers() {
 		follows := m.GetReachable() && m.GetLastContact() != nil && m.GetLastContact().AsDuration() <= maxLeaderSilence
-		// A wrong store on several nodes is repaired by restarting them, and does not affect their votes. A full disk does.
+		// Store problems on several nodes are repaired by restarting them, and do not affect their votes. A full disk does.
 		sharesProblem := m.GetWriteProblem() == self.GetWriteProblem() && !m.GetDisk().GetLow()
-		votes := m.GetVoter() && (m.GetWriteProblem() == "" || sharesProblem)
+		votes := m.GetVoter() && (m.GetWriteProblem() == "" || sharesProblem || (needsRepair && verification.LacksOnlyStore(m)))
 		if m != self && votes && follows {
 			others++
 		}

@@ -186,12 +186,17 @@ func TestANodeThatCannotWriteWaitsOnlyForAQuorum(t *testing.T) {
 }
 
 func TestANodeThatCannotWriteDoesNotRelyOnAFullOrDisconnectedVoter(t *testing.T) {
+	const store, otherStore = "does not have the cluster's store", "cannot reach the storage"
 	for _, c := range []struct {
 		own, other string
 		stops      bool
-	}{{"full", "full", false}, {"store", "full", false}, {"store", "link", false}, {"store", "store", true}} {
+	}{
+		{"full", "full", false}, {store, "full", false}, {store, "link", false}, {"link", store, false},
+		{store, store, true}, {store, otherStore, true}, {"full", store, true},
+	} {
 		status := statusOf("vvv", 2, 0)
 		status.Cluster.Voters, status.Members[2].WriteProblem = 3, c.own
+		status.Members[2].Disk = &adminv1.Disk{Low: c.own == "full"}
 		status.Members[1].WriteProblem, status.Members[1].Disk = c.other, &adminv1.Disk{Low: c.other == "full"}
 		if got := decide(scale{"p", 3}, status); (got.action == stop) != c.stops {
 			t.Errorf("%+v: got %+v", c, got)

@@ -11,6 +11,18 @@ import (
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 )
 
+// The values of Member.write_problem that concern the store, besides storeNotAdded.
+const (
+	storeWrong       = "does not have the cluster's store"
+	storeRejects     = "has a store that rejects requests"
+	storeUnreachable = "cannot reach the storage"
+)
+
+// LacksOnlyStore reports whether the store is the only reason why m accepts no push. Such a member still votes.
+func LacksOnlyStore(m *adminv1.Member) bool {
+	return slices.Contains([]string{storeNotAdded, storeWrong, storeRejects, storeUnreachable}, m.GetWriteProblem())
+}
+
 // isHealthy reports whether a member follows the leader and could accept a write.
 func isHealthy(m *adminv1.Member) bool {
 	return m.GetLastContact() != nil && m.GetLastContact().AsDuration() < maxLeaderSilence && m.GetWriteProblem() == ""
@@ -91,12 +103,12 @@ func storeProblem(s *adminv1.GetStatusResponse, m *adminv1.Member) string {
 	case wrong && slices.ContainsFunc(s.GetRegions().GetStores(), isNew):
 		return storeNotAdded
 	case wrong:
-		return "does not have the cluster's store"
+		return storeWrong
 	case !slices.ContainsFunc(s.GetMembers(), canWrite):
 	case isRejected(m):
-		return "has a store that rejects requests"
+		return storeRejects
 	case !reachesStores(s, m):
-		return "cannot reach the storage"
+		return storeUnreachable
 	}
 	return ""
 }
