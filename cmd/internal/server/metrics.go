@@ -99,8 +99,9 @@ func (r *registry) failureTolerance(ctx context.Context, s cluster.Status) int {
 	defer cancel()
 	regions, _ := r.storage.ReadRegions(queryCtx) // Health checks report an unreadable state.
 	status.Regions = regions.ListRegionsResponse
-	// Collecting the jobs of all nodes is too expensive for each scrape of a healthy cluster.
-	if slices.ContainsFunc(s.Members, cluster.Member.LacksStore) {
+	// Collecting the jobs of all nodes is too expensive for each scrape of a healthy cluster. Only they show which regional stores
+	// a node reaches, however.
+	if regions.Added || slices.ContainsFunc(s.Members, cluster.Member.LacksStore) {
 		status.Jobs = r.status.jobs.Collect(queryCtx, status.GetMembers())
 	}
 	verification.ApplyLinks(status, r.status.jobs.BrokenLinks(ctx, status.GetMembers()))

@@ -3,6 +3,7 @@ package server
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"os"
 	"strings"
@@ -11,6 +12,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/pontoon-registry/pontoon/api/admin"
 	"github.com/pontoon-registry/pontoon/cmd/config"
 	checkupv1 "github.com/pontoon-registry/pontoon/proto/pontoon/checkup/v1"
 )
@@ -72,4 +74,48 @@ func TestMissingStoresAndBrokenLinksLowerTheTolerance(t *testing.T) {
 			t.Errorf("a leave returned %v", err)
 		}
 	}
+}
+
+func TestNodeThatReachesTooFewRegionalStoresLowersTheTolerance(t *testing.T) {
+	if testing.Short() {
+		t.Skip("starts nodes: make test has it")
+	}
+	dir, addresses, names := socketDir(t), freeAddresses(t, 6), []string{"a", "b", "c"}
+	gossip, peers := addresses[:3], addresses[3:]
+	must(t, config.WriteSecret(dir+"/secret"))
+	var nodes []*registry
+	for i, name := range names {
+		text := strings.Replace(memberConfig, "DIR/store", "DIR/store-a", 1) + "regions:\n- name: a\n"
+		for _, region := range names[1:] {
+			mount := dir + "/" + name + "-mount-" + region
+			must(t, errors.Join(os.MkdirAll(dir+"/store-"+region, 0o700), os.Symlink("store-"+region, mount)))
+			text += fmt.Sprintf("- {name: %s, filesystem: {rootdirectory: %s, shared: true}}\n", region, mount)
+		}
+		c := parseConfig(t, strings.NewReplacer("DIR", dir, "NAME", name).Replace(text), "REGISTRY_HTTP_DRAIN_DELAY=0s", "REGISTRY_CLUSTER_REGION=a",
+			"REGISTRY_CLUSTER_JOIN="+strings.Join(gossip, ","), "REGISTRY_CLUSTER_GOSSIP_ADDR="+gossip[i], "REGISTRY_CLUSTER_ADDR="+peers[i])
+		r, err := open(t.Context(), c.Config, testProcess(), slog.New(slog.DiscardHandler))
+		must(t, err)
+		stopped := make(chan error, 1)
+		go func() { stopped <- r.run(t.Context()) }()
+		t.Cleanup(func() { must(t, <-stopped) })
+		nodes = append(nodes, r)
+	}
+	r, services := nodes[0], new(admin.Config)
+	r.configureStorageAdmin(services)
+	waitFor(t, "one node may fail", func() bool { return r.nodeStats().FailureTolerance == 1 })
+	for _, region := range names {
+		waitFor(t, "region "+region+" is added", func() bool {
+			command, err := services.Regions.PrepareRegion(t.Context(), region)
+			if err == nil {
+				_, err = r.node.Propose(t.Context(), command)
+			}
+			return err == nil
+		})
+	}
+	waitFor(t, "pushes need two copies", func() bool {
+		regions, err := r.storage.ReadRegions(t.Context())
+		return err == nil && regions.GetTwoCopies() && r.nodeStats().FailureTolerance == 1
+	})
+	must(t, errors.Join(os.Remove(dir+"/c-mount-b"), os.Remove(dir+"/c-mount-c")))
+	waitFor(t, "no node may fail", func() bool { return r.nodeStats().FailureTolerance == 0 })
 }
