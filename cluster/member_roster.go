@@ -214,23 +214,37 @@ func (h *memberHealth) members(ctx context.Context, leader string) []Member {
 	return h.membersWithin(ctx, leader, statusTimeout)
 }
 
-// membersWithin is like members, with another timeout for the members in this node's region.
-func (h *memberHealth) membersWithin(ctx context.Context, leader string, nearTimeout time.Duration) []Member {
+// Members lists the members without querying them, so only the fields Node, Voter and Leader are set.
+func (n *Node) Members() []Member {
+	members, _ := n.health.list(n.LeaderID())
+	return members
+}
+
+// list returns the result of Node.Members, and this node's region in the address book.
+func (h *memberHealth) list(leader string) (members []Member, region string) {
 	book := map[string]*metav1.Node{}
 	for _, m := range h.roster.nodes() {
 		book[m.GetId()] = m
 	}
 	servers := h.raft.configuration().Servers
-	members := make([]Member, len(servers))
-	var wg sync.WaitGroup
+	members = make([]Member, len(servers))
 	for i, s := range servers {
 		m := &members[i]
 		m.Node, m.Voter, m.Leader = book[string(s.ID)], s.Suffrage == raft.Voter, string(s.ID) == leader
 		if m.Node == nil {
 			m.Node = &metav1.Node{Id: string(s.ID)}
 		}
-		timeout := nearTimeout
-		if m.GetRegion() != book[h.id].GetRegion() {
+	}
+	return members, book[h.id].GetRegion()
+}
+
+// membersWithin is like members, with another timeout for the members in this node's region.
+func (h *memberHealth) membersWithin(ctx context.Context, leader string, nearTimeout time.Duration) []Member {
+	members, region := h.list(leader)
+	var wg sync.WaitGroup
+	for i := range members {
+		m, timeout := &members[i], nearTimeout
+		if m.GetRegion() != region {
 			timeout = distantStatusTimeout
 		}
 		wg.Go(func() {

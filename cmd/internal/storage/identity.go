@@ -168,7 +168,7 @@ func queryPeerStores(ctx context.Context, n *cluster.Node, ask storeQuestion) []
 	ctx, cancel := context.WithTimeout(ctx, peerStoreTimeout)
 	defer cancel()
 	var members []cluster.Member
-	for _, m := range n.Status(ctx).Members {
+	for _, m := range n.Members() {
 		if m.GetId() != n.ID() {
 			members = append(members, m)
 		}
