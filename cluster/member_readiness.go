@@ -52,6 +52,8 @@ type memberView struct {
 	voter, leader bool
 	// healthy is true if the member responds to this node, has contact with the leader and keeps up with the log.
 	healthy bool
+	// low is true if the member is low on disk space.
+	low bool
 	// pending is true if the node has pledged to bootstrap the cluster but is not a member yet.
 	pending bool
 }
@@ -113,6 +115,9 @@ func (j *joinReadiness) waitReason(ctx context.Context) string {
 		members = slices.DeleteFunc(members, func(m memberView) bool { return m.pending })
 	}
 	reason := pendingVoterChange(members, j.id, j.cfg.Voters)
+	if reason == "" && awaitsLeaderWithSpace(members) {
+		reason = "joined; waiting for a voter with free disk space to become the leader"
+	}
 	unregistered := slices.ContainsFunc(members, func(m memberView) bool {
 		return m.id == j.id && !strings.EqualFold(m.region, j.cfg.Region)
 	})
@@ -154,6 +159,7 @@ func (j *joinReadiness) memberViews(ctx context.Context) ([]memberView, uint64) 
 			voter:   s.Suffrage == raft.Voter,
 			leader:  id == leader,
 			healthy: m.isHealthy(),
+			low:     m.LowOnSpace,
 		})
 	}
 	if p := j.dir.currentIdentity().Pledge; p != nil {
@@ -164,6 +170,12 @@ func (j *joinReadiness) memberViews(ctx context.Context) ([]memberView, uint64) 
 		}
 	}
 	return all, index
+}
+
+// awaitsLeaderWithSpace reports whether the leader rejects writes for lack of space, and can transfer leadership to end that.
+func awaitsLeaderWithSpace(members []memberView) bool {
+	return slices.ContainsFunc(members, func(m memberView) bool { return m.leader && m.low }) &&
+		slices.ContainsFunc(members, func(m memberView) bool { return m.voter && m.healthy })
 }
 
 // pendingVoterChange describes the voter change that the new node self must wait for, or returns "" if there is none. It

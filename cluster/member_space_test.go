@@ -7,6 +7,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hashicorp/raft"
+
 	"github.com/pontoon-registry/pontoon/meta"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
@@ -132,6 +134,35 @@ func TestNodeWithSpaceJoinsWhenAllAreLowOnSpace(t *testing.T) {
 			_, err := joiner.Propose(t.Context(), ordinaryWrite())
 			return err
 		})
+	})
+}
+
+func TestNewNodeIsNotReadyBeforeALowLeaderHasTransferredLeadership(t *testing.T) {
+	t.Parallel()
+	simulated(t, func(t testing.TB) {
+		nodes, setFree := formWithDisks(t, 3, 0)
+		setFree(lowDisk, nodes...)
+		joiner := startJoining(t, nodes[0], func(c *Config) { c.Hold = 3 * time.Second })
+		for _, n := range nodes { // as if the first transfers timed out
+			n.transfer.mu.Lock()
+			n.transfer.stalled = map[raft.ServerID]time.Time{raft.ServerID(joiner.id): time.Now().Add(30 * time.Second)}
+			n.transfer.mu.Unlock()
+		}
+		eventually(t, "ready", func() error { return joiner.Ready(t.Context()) })
+		if _, err := joiner.Propose(t.Context(), ordinaryWrite()); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+func TestMembersAreListedWithoutARequest(t *testing.T) {
+	t.Parallel()
+	simulated(t, func(t testing.TB) {
+		nodes, _ := formWithDisks(t, 3, 0)
+		members := nodes[0].Members()
+		if len(members) != 3 || slices.ContainsFunc(members, func(m Member) bool { return m.Reachable || !m.Voter }) {
+			t.Errorf("got %+v", members)
+		}
 	})
 }
 
