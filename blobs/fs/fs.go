@@ -56,6 +56,9 @@ type Config struct {
 	// Existing prevents Open from creating Root. While the directory is missing, calls return blobs.ErrUnavailable, until
 	// Store.Follow finds the directory or Store.Make creates it.
 	Existing bool
+	// MayHang lets Open with Existing succeed if the directory fails CheckResponds or is unavailable. Calls then return
+	// blobs.ErrUnavailable until Store.Follow succeeds.
+	MayHang bool
 	// Perm is the mode of new directories; files get the same mode without execute bits. Default: 0750. Warning: nodes
 	// that share a mount need read and write permission to resume each other's uploads.
 	Perm os.FileMode
@@ -79,6 +82,8 @@ type Store struct {
 	perm os.FileMode
 	// root is the directory that path named when it was last resolved; see Follow.
 	root atomic.Pointer[os.Root]
+	// awaitsMount is true until a directory with Config.MayHang has responded once.
+	awaitsMount atomic.Bool
 
 	// mu guards synced, the set of epochs whose directory entry in the root is known to be durable.
 	mu     sync.Mutex
@@ -102,7 +107,10 @@ func Open(_ context.Context, c Config) (*Store, error) {
 	if !c.Existing {
 		return s, s.Make()
 	}
-	if _, err := s.Follow(); err != nil && !errors.Is(err, ErrMissing) {
+	s.awaitsMount.Store(c.MayHang)
+	_, err = s.Follow()
+	opensLater := errors.Is(err, ErrMissing) || (c.MayHang && errors.Is(err, blobs.ErrUnavailable))
+	if err != nil && !opensLater {
 		return nil, fmt.Errorf("open directory store %s: %w", c.Root, err)
 	}
 	return s, nil

@@ -27,8 +27,14 @@ func closedRoot() (*os.Root, error) {
 // Follow resolves the store's path again and switches to the directory that it now names. Without this, a directory that
 // was opened before a file system was mounted over it would stay in use for the life of the process. changed reports
 // whether the directory differs from the previous one; if so, writes in progress fail. Follow costs two system calls and
-// blocks if the mount hangs.
+// blocks if the mount hangs, except as Config.MayHang describes.
 func (s *Store) Follow() (changed bool, err error) {
+	if s.awaitsMount.Load() {
+		if err := CheckResponds(s.path); err != nil {
+			return false, err
+		}
+		s.awaitsMount.Store(false)
+	}
 	pathInfo, err := os.Stat(s.path)
 	if err != nil {
 		if !errors.Is(err, iofs.ErrNotExist) {

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/pontoon-registry/pontoon/blobs/fs"
 	"github.com/pontoon-registry/pontoon/cmd/internal/bucket"
 	"github.com/pontoon-registry/pontoon/meta/field"
 )
@@ -101,6 +102,14 @@ func (c StorageConfig) AliasOf(other StorageConfig) (alias StorageConfig, possib
 	}
 	ours, theirs := c.fields(), other.fields()
 	return c.At(*theirs.name, *theirs.root), *ours.name == *theirs.name && *ours.root != *theirs.root
+}
+
+// CheckResponds returns an error if c is a directory whose mount hangs.
+func (c StorageConfig) CheckResponds() error {
+	if c.IsBucket() {
+		return nil
+	}
+	return fs.CheckResponds(c.Filesystem.RootDirectory)
 }
 
 // SameFileSystem reports whether c is a local directory on the file system of dir.

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
 	"net"
 	"net/netip"
 	"os"
@@ -16,6 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/pontoon-registry/pontoon/api/admin"
+	"github.com/pontoon-registry/pontoon/blobs/fs"
 	"github.com/pontoon-registry/pontoon/cluster"
 )
 
@@ -58,9 +58,12 @@ func (v *validator) checkDirectories() {
 
 // checkWritable returns an error unless dir is writable or can be created, with its parents.
 func checkWritable(dir string) error {
+	if err := fs.CheckResponds(dir); err != nil {
+		return err
+	}
 	at := dir
 	info, err := os.Stat(at)
-	for (errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR)) && filepath.Dir(at) != at {
+	for (errors.Is(err, os.ErrNotExist) || errors.Is(err, syscall.ENOTDIR)) && filepath.Dir(at) != at {
 		at = filepath.Dir(at)
 		info, err = os.Stat(at)
 	}
@@ -80,9 +83,9 @@ func checkWritable(dir string) error {
 	return nil
 }
 
-// withoutPath unwraps an fs.PathError, for messages that already contain the path.
+// withoutPath unwraps an os.PathError, for messages that already contain the path.
 func withoutPath(err error) error {
-	var at *fs.PathError
+	var at *os.PathError
 	if errors.As(err, &at) {
 		return at.Err
 	}
@@ -93,6 +96,9 @@ func withoutPath(err error) error {
 // element of root and one subdirectory, and an existing store may be read-only. The data directory, data, is created
 // before the store.
 func checkStoreDirectory(root, data string) error {
+	if err := fs.CheckResponds(root); err != nil {
+		return err
+	}
 	parent := filepath.Dir(root)
 	if !exists(root) && !exists(parent) && !within(data, parent) {
 		return fmt.Errorf("%s cannot be created because %s does not exist: mount or create that directory", root, parent)

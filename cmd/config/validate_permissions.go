@@ -33,7 +33,7 @@ func (v *validator) checkOwnerAccess() {
 			}
 		}
 	}
-	if root := v.Storage.Filesystem.RootDirectory; v.Storage.Driver == "filesystem" && exists(root) {
+	if root := v.Storage.Filesystem.RootDirectory; v.Storage.Driver == "filesystem" && v.Storage.CheckResponds() == nil && exists(root) {
 		if denied := owner.firstDenied(root, 2); denied != "" {
 			v.notice(v.StorageSection()+".filesystem.rootdirectory",
 				"%s is not writable by %s, who owns cluster.datadir and runs the node: run `chown -R %s %s`",

@@ -29,6 +29,10 @@ func (v *validator) checkStore(ctx context.Context) {
 	v.checkOtherStores(ctx)
 	if !v.Storage.IsBucket() {
 		root := v.Storage.Filesystem.RootDirectory
+		if err := fs.CheckResponds(root); err != nil {
+			v.notice(v.StorageSection()+".filesystem.rootdirectory", "%v: this node cannot use its layers until this is fixed", err)
+			return
+		}
 		if exists(filepath.Join(root, distributionPrefix)) {
 			v.noticeDistributionImages(v.StorageSection()+".filesystem.rootdirectory", root)
 		}

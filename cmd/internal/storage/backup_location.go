@@ -53,7 +53,7 @@ func openBackupLocation(
 		d := newBackupDirectory(ctx, dir)
 		return backupLocation{Archive: blobs.RetryArchive(d, w), description: "directory " + dir, close: d.close}, nil
 	}
-	s, err := fs.Open(ctx, fs.Config{Root: dir, Existing: member})
+	s, err := fs.Open(ctx, fs.Config{Root: dir, Existing: member, MayHang: true})
 	if err != nil {
 		return backupLocation{}, fmt.Errorf("open backup.directory: %w", err)
 	}

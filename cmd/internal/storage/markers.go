@@ -45,7 +45,7 @@ func openMarkerLocation(ctx context.Context, c *config.StorageConfig, section st
 		}
 		return l, nil
 	}
-	dir, err := fs.Open(ctx, fs.Config{Root: c.Filesystem.RootDirectory, Existing: true})
+	dir, err := fs.Open(ctx, fs.Config{Root: c.Filesystem.RootDirectory, Existing: true, MayHang: true})
 	if err != nil {
 		return markerLocation{}, fmt.Errorf("open %s.filesystem: %w", section, err)
 	}

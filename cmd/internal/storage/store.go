@@ -69,12 +69,15 @@ type storeOptions struct {
 	// create creates a missing directory.
 	create      bool
 	noReadAhead bool
+	// offline is set by openStore for a command without a node, which waits for a hanging mount.
+	offline bool
 }
 
 // openStore opens a bucket or directory. It sends no request.
 func openStore(ctx context.Context, c config.StorageConfig, o storeOptions) (*Store, error) {
 	if o.metrics == nil {
 		o.metrics, o.log = metrics.New(), slog.New(slog.DiscardHandler)
+		o.offline = true
 	}
 	open := openDirectory
 	if c.IsBucket() {
@@ -93,7 +96,7 @@ func openStore(ctx context.Context, c config.StorageConfig, o storeOptions) (*St
 }
 
 func openDirectory(ctx context.Context, c config.StorageConfig, o storeOptions) (*Store, error) {
-	dir, err := fs.Open(ctx, fs.Config{Root: c.Filesystem.RootDirectory, Existing: !o.create})
+	dir, err := fs.Open(ctx, fs.Config{Root: c.Filesystem.RootDirectory, Existing: !o.create, MayHang: !o.offline})
 	if err != nil {
 		return nil, err
 	}

@@ -50,7 +50,8 @@ func New(c Config) (*Checks, error) {
 		storeInDataDir: map[*storage.Store]bool{}, storeOnDataDisk: map[*storage.Store]verification.Sharing{},
 	}
 	for _, s := range []*storage.Store{c.Storage.Stores.First, c.Storage.Stores.Second} {
-		if s != nil {
+		// A mount that hangs is not the data disk, which responds.
+		if s != nil && s.Settings.CheckResponds() == nil {
 			k.storeInDataDir[s], k.storeOnDataDisk[s] = k.inDataDir(s.Settings), c.Storage.Inventory.OnDataDisk(s.Settings)
 		}
 	}
