@@ -146,7 +146,8 @@ test-services: install-test ## as root: run the tests that make test omits: thos
 
 # The tests marked //test:browser are left to make browser and make screenshots.
 test-system:
-	skip=$$(.ci/marked browser chaos/browser); $(SCRATCH) $(TEST) -count=1 -p 1 -skip "$$skip" ./chaos ./chaos/{e2e,docs,upgrade,release,browser}
+	skip=$$(.ci/marked browser chaos/browser); $(SCRATCH) $(TEST) -count=1 -p 1 -skip "$$skip" \
+		./chaos $(addprefix ./chaos/,$(filter-out $(IN_OTHER_JOBS),e2e docs upgrade release browser))
 
 test-stores:
 	run=$$(.ci/marked stores-ci chaos/soak/drill); $(SCRATCH) $(TEST) -count=1 -parallel 2 ./chaos/soak/drill -run "$$run"
@@ -217,7 +218,8 @@ NIGHTLY = $(SOAK) conformance docker containerd chaos 'chaos REGIONS=3 DURATION=
 nightly-jobs: ## list the arguments of make for each nightly job
 	@printf '%s\n' $(NIGHTLY)
 
-# make docker, drill, runbook and chaos include these folders.
+# make docker, drill, runbook, chaos and browser include these folders.
+qualify: export IN_OTHER_JOBS := docs browser
 qualify: PARTS := $(filter-out $(addprefix chaos/soak/,clients drill runbook upgrade),$(PARTS))
 qualify: ## as root: run the next 45 minutes of the tests that a release must pass, and record the results (SINCE=commit, ONLY=regexp, LIMIT=seconds)
 	@.ci/qualify $(NIGHTLY) drill runbook installs e2e-compose e2e-kubernetes
