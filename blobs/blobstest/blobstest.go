@@ -113,6 +113,7 @@ var cases = []struct {
 	{"ListMultipartsNamesOpenOnes", testListMultiparts},
 	{"PresignedURLServesTheBytes", testPresign},
 	{"ObjectsChangeOnlyWhenTheConditionHolds", testObjects},
+	{"ObjectsAreNotCreatedByIfMatch", testAbsentObject},
 	{"ObjectsHaveOneWinner", testObjectsRace},
 	{"ArchivesKeepWhatIsPutOnce", testArchive},
 	{"ArchivesListInTheOrderOfNames", testArchiveOrder},

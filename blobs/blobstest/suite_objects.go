@@ -12,6 +12,19 @@ import (
 	"github.com/pontoon-registry/pontoon/blobs"
 )
 
+func testAbsentObject(t *testing.T, f Fixture) {
+	if notRun(t, f.Objects == nil, "the store has no conditional writes") {
+		return
+	}
+	_, err := f.Objects[0].PutIfMatch(testContext(t), "dir/absent", []byte("0"), `"0123456789abcdef0123456789abcdef"`)
+	if !errors.Is(err, blobs.ErrNotFound) {
+		t.Errorf("PutIfMatch of an absent object: %v, want ErrNotFound", err)
+	}
+	if _, _, err := f.Objects[0].Get(testContext(t), "dir/absent"); !errors.Is(err, blobs.ErrNotFound) {
+		t.Errorf("Get after that PutIfMatch: %v, want ErrNotFound", err)
+	}
+}
+
 func testObjects(t *testing.T, f Fixture) {
 	if notRun(t, f.Objects == nil, "the store has no conditional writes") {
 		return
@@ -20,9 +33,6 @@ func testObjects(t *testing.T, f Fixture) {
 	a, b := f.Objects[0], f.Objects[len(f.Objects)-1]
 	if _, _, err := a.Get(ctx, "dir/owner"); !errors.Is(err, blobs.ErrNotFound) {
 		t.Errorf("Get of an absent object: %v, want ErrNotFound", err)
-	}
-	if _, err := a.PutIfMatch(ctx, "dir/owner", []byte("0"), "\"0123456789abcdef0123456789abcdef\""); !errors.Is(err, blobs.ErrNotFound) {
-		t.Errorf("PutIfMatch of an absent object: %v, want ErrNotFound", err)
 	}
 	first, err := a.PutIfAbsent(ctx, "dir/owner", []byte("one"))
 	if err != nil {

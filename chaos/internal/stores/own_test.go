@@ -25,6 +25,14 @@ func TestStoreSuite(t *testing.T) {
 	if !t.Run("Connect", func(t *testing.T) { conditional = hasConditionalWrites(t, newOwnBucket(t, file).open(t)) }) {
 		return
 	}
+	if !t.Run("HasConditionalWritesOrMarkerLocation", func(t *testing.T) {
+		own := newOwnBucket(t, file)
+		if !conditional && !own.needsMarker && !rejectsOverwrites(t, own.open(t)) {
+			t.Error("the service has no conditional writes, so nothing would be deleted: set storage.marker")
+		}
+	}) {
+		return
+	}
 	blobstest.Run(t, func(t *testing.T) blobstest.Fixture {
 		own := newOwnBucket(t, file)
 		a, b := own.open(t), own.open(t)
@@ -59,6 +67,17 @@ func hasConditionalWrites(t *testing.T, d ownDriver) bool {
 	harness.Must(t, err)
 	_, err = d.PutIfMatch(t.Context(), name, []byte("4"), first)
 	return err != nil
+}
+
+// rejectsOverwrites reports whether the service can create an object only once, which is enough for a series of markers.
+func rejectsOverwrites(t *testing.T, d ownDriver) bool {
+	const name = "pontoon-backup/probe"
+	err := d.archive.Put(t.Context(), name, []byte("1"))
+	if errors.Is(err, blobs.ErrUnsupported) {
+		return false
+	}
+	harness.Must(t, err)
+	return errors.Is(d.archive.Put(t.Context(), name, []byte("2")), blobs.ErrExists)
 }
 
 func writeConfig(t *testing.T, text string) string {
