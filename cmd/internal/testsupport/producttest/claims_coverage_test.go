@@ -9,7 +9,7 @@ import (
 )
 
 // fixedClaimSeeds cover claimCases.
-const fixedClaimSeeds = "80003,80018,80021,80033,80042,80072,100016,100022"
+const fixedClaimSeeds = "80003,80018,80021,80033,80042,80072,100016,100022,110000"
 
 // claimInputs lists the inputs that are not a kind of operation. Each counts only if it has reached a check.
 var claimInputs = []string{
@@ -22,7 +22,7 @@ var claimInputs = []string{
 var claimChecks = map[model.Invariant][]string{
 	changesAreAnnounced:   {"rename", "set-signature-rule", "set-vulnerability-rule", "apply-files"},
 	applyIsNotBlocked:     {"apply-files"},
-	erasedIsGone:          {"erase", "purge"},
+	erasedIsGone:          {"erase", "purge", "import-deleted"},
 	undoRestores:          {"delete", "retain", "collect"},
 	verifiedIsComplete:    {"verify-replication"},
 	copyingLosesNothing:   {"replicate", "promote", "cosign"},
@@ -34,12 +34,20 @@ var claimChecks = map[model.Invariant][]string{
 	rulesStayInProject:    {"publish"},
 	aliasEndsWithProject:  {"delete-project"},
 	denialsAreListed:      {"list-violations"},
-	denialsRemain:         {"delete-and-restore", "change-scanners", "attach-vex"},
+	denialsRemain:         {"delete-and-restore", "change-scanners", "attach-vex", "evict"},
 	scannersKeepPull:      {"change-scanners"},
 	pulledTagsAreKept:     {"build"},
 	imagesAreNoReferrer:   {"add-self-tags"},
 	namesakeGetsNothing:   {"reuse-name", "change-issuer"},
 	leaverSendsNothing:    {"abandon-webhook"},
+	clientsAgree:          {"compare-clients"},
+	denialsAreWarnedOf:    {"roll-back", "delete-signature"},
+	lastCopyIsKept:        {"delete-upstream"},
+	previewsAgree:         {"compare-previews"},
+	limitsAreNamed:        {"protect-library", "review-logins"},
+	exclusionHolds:        {"copy-excluded"},
+	receiverIsCurrent:     {"resend-outdated"},
+	issueFollowsUse:       {"fix-vulnerability"},
 }
 
 // claimKey separates the counters of claims from those of the model's kinds.

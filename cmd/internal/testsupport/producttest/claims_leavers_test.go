@@ -41,7 +41,7 @@ func (c claimCall) makeAdmin(ctx context.Context, user string) error {
 }
 
 // reuseName removes the user Name from the htpasswd file, and later adds a namesake. With the mode stopped, the site is down during
-// the removal.
+// the removal. The mode locked disables the hash instead. With the mode renamed, the name was that of an OIDC user.
 func (c claimCall) reuseName(ctx context.Context) error {
 	const recordTime, removalGrace = 10 * time.Second, 10 * time.Minute
 	setUsers := func(names ...string) {
@@ -53,6 +53,14 @@ func (c claimCall) reuseName(ctx context.Context) error {
 	if err := c.makeAdmin(ctx, c.Name); err != nil {
 		return err
 	}
+	if c.Mode == "renamed" {
+		if err := c.renameUser(ctx); err != nil {
+			return err
+		}
+		setUsers(c.Name)
+		c.checkDenied(c.Name, upload(c.Name))
+		return nil
+	}
 	setUsers(c.Name)
 	token := c.Name + "-token"
 	err := c.sendAs(ctx, c.Name, model.Op{Kind: "create-token", Secret: token, Role: "developer", Repo: c.Repo})
@@ -62,13 +70,26 @@ func (c claimCall) reuseName(ctx context.Context) error {
 	if c.Mode == "stopped" {
 		c.checkRead(c.site.Stop())
 	}
-	setUsers()
+	if c.Mode == "locked" {
+		setUsers("!" + c.Name)
+	} else {
+		setUsers()
+	}
 	c.stopFor(ctx, removalGrace)
 	setUsers(c.Name)
 	for _, login := range []string{c.Name, token} {
 		c.checkDenied(login, upload(login))
 	}
 	return nil
+}
+
+// renameUser creates and renames the user Name. An outdated file then grants the old name its role again.
+func (c claimCall) renameUser(ctx context.Context) error {
+	return errors.Join(
+		c.sendAs(ctx, model.Anonymous, model.Op{Kind: "sso-login", Name: c.Name, From: c.Name, Secret: "former-" + c.Name}),
+		c.sendAs(ctx, model.Operator, model.Op{Kind: "move-user", From: c.Name, Name: "new-" + c.Name}),
+		c.makeAdmin(ctx, c.Name),
+	)
 }
 
 func (c claimCall) checkDenied(login string, err error) {

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -78,18 +79,33 @@ var claimExecutors = map[string]func(claimCall, context.Context) error{
 	"reuse-name":             claimCall.reuseName,
 	"change-issuer":          claimCall.changeIssuer,
 	"abandon-webhook":        claimCall.abandonWebhook,
+	"compare-clients":        claimCall.compareClients,
+	"roll-back":              claimCall.rollBack,
+	"delete-signature":       claimCall.deleteSignature,
+	"evict":                  claimCall.evict,
+	"delete-upstream":        claimCall.deleteUpstream,
+	"compare-previews":       claimCall.comparePreviews,
+	"protect-library":        claimCall.protectLibrary,
+	"review-logins":          claimCall.reviewLogins,
+	"copy-excluded":          claimCall.copyExcluded,
+	"resend-outdated":        claimCall.resendOutdated,
+	"import-deleted":         claimCall.importDeleted,
+	"fix-vulnerability":      claimCall.fixVulnerability,
 }
 
 func claimConfig(ops []model.Op) site.Config {
 	config := siteConfig(ops)
 	for _, op := range ops {
 		switch op.Kind {
-		case "apply-files", "change-scanners":
+		case "apply-files", "change-scanners", "fix-vulnerability":
 			config.Scanner = true
 		case "attach-vex":
 			config.Scanner, config.Settings["scan.trustvex"] = true, `["**"]`
-		case "change-issuer", "abandon-webhook":
+		case "change-issuer", "abandon-webhook", "reuse-name":
 			config.Issuer = model.Issuer
+		case "review-logins":
+			config.Issuer = model.Issuer
+			maps.Copy(config.Settings, tokenServerSettings)
 		}
 	}
 	config.Settings["trash.keep"], config.PeerSettings["trash.keep"] = "24h", "24h"

@@ -23,7 +23,11 @@ const maintained model.Invariant = "maintenance of the stores has its documented
 func (d *drill) maintain(ctx context.Context, mode string) error {
 	procedures := map[string]func(context.Context) error{
 		"cancel-scrub": d.cancelScrub, "swap-stores": d.swapStores, "approve-deletions": d.approveDeletions,
-		"replace-marker": d.replaceMarker, "keep-one-region": d.keepOneRegion,
+		"replace-marker": d.replaceMarker, "keep-one-region": d.keepOneRegion, "keep-intact-backups": d.keepIntactBackups,
+		"jump-clock": d.jumpClock,
+	}
+	if mode == "jump-clock" { // The jump exceeds the timeout of a step.
+		ctx = context.WithoutCancel(ctx)
 	}
 	err := procedures[mode](ctx)
 	if err == nil {

@@ -3,8 +3,11 @@ package producttest
 import (
 	"context"
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
+	"time"
 
 	"github.com/pontoon-registry/pontoon/cmd/internal/testsupport/producttest/model"
 )
@@ -40,4 +43,39 @@ func (d *drill) keepOneRegion(ctx context.Context) error {
 	}
 	d.damages = nil // The removal must repair the layers, so later losses get no verification for them.
 	return remove("near")
+}
+
+// keepIntactBackups is keepOneRegion with corrupted snapshots too. The remaining store must get the intact copies.
+func (d *drill) keepIntactBackups(ctx context.Context) error {
+	if err := errors.Join(d.command(ctx, "backup save"), d.command(ctx, "backup save")); err != nil {
+		return err
+	}
+	time.Sleep(repairTime)
+	home := d.stores[model.HomeRegion]
+	intact, err := snapshotFiles(home)
+	if err := errors.Join(err, d.damage(model.Op{Name: model.HomeRegion, From: "snapshots", Mode: "corrupt"})); err != nil {
+		return err
+	}
+	damaged, err := snapshotFiles(home)
+	if err := errors.Join(err, d.keepOneRegion(ctx)); err != nil {
+		return err
+	}
+	kept, err := snapshotFiles(home)
+	for _, file := range missingFrom(intact, damaged) {
+		if slices.Contains(kept, file) {
+			return fmt.Errorf("the last store keeps the corrupt file %s", file)
+		}
+	}
+	return err
+}
+
+// replaceAllMarkers adds the regions, and replaces both markers of the home store. It runs before the drill pushes an image.
+func (d *drill) replaceAllMarkers(ctx context.Context) error {
+	if _, err := d.executors["add-regions"](ctx, d.call); err != nil {
+		return err
+	}
+	if err := os.Remove(filepath.Join(d.stores[model.HomeRegion], "_objects", "pontoon-region.json")); err != nil {
+		return err
+	}
+	return d.replaceMarker(ctx)
 }

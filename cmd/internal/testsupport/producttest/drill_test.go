@@ -62,6 +62,9 @@ func (d *drill) run(ctx context.Context, op model.Op) error {
 	if d.layout == "" { // Shrinking has removed the stores.
 		return nil
 	}
+	if op.Mode == "replace-all-markers" {
+		return d.replaceAllMarkers(ctx)
+	}
 	if err := d.prepare(ctx); err != nil {
 		return &model.Violation{Invariant: drillPossible, Op: model.Op{Kind: d.layout}, Detail: err.Error()}
 	}

@@ -55,6 +55,11 @@ func generateClaims(seed uint64, steps int) []Op {
 	for _, project := range []string{"team", "prod", "labs"} {
 		g.addProject(project)
 	}
+	if isPathSeed(seed) {
+		g.ops[0].Mode = ""
+		g.comparePaths()
+		return g.ops
+	}
 	generators := []func(){g.push, g.push, g.push, g.push, g.sign, g.pin, g.delete}
 	topics := []claimTopic{g.policies, g.git, g.renames, g.deletions, g.replication, g.caches, g.restrictions}
 	if isLifecycleSeed(seed) {

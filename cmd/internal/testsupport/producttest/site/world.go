@@ -22,6 +22,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -127,12 +128,17 @@ func (w *World) writeUsers() error {
 }
 
 // SetExtraUsers replaces the users that the htpasswd file has in addition to Admin and Config.Users. Each gets a new hash of Password.
+// The prefix ! of a name moves to the hash, which locks the user.
 func (w *World) SetExtraUsers(names ...string) error {
 	file := slices.Clone(w.userLines)
 	for _, name := range names {
 		hash, err := bcrypt.GenerateFromPassword([]byte(Password), bcrypt.MinCost)
 		if err != nil {
 			return err
+		}
+		name, locked := strings.CutPrefix(name, "!")
+		if locked {
+			hash = append([]byte("!"), hash...)
 		}
 		file = fmt.Appendf(file, "%s:%s\n", name, hash)
 	}
