@@ -22,6 +22,7 @@ var accessChanges = []accessChange{
 	{"grant", "project member add shop user:ben --role viewer", false},
 	{"member", "project member remove shop user:ann --yes", true},
 	{"user", "user disable ann --yes", true},
+	{"move", "repo rename " + mistakesRepo + " shop/app --yes", true},
 }
 
 // TestRecoveriesNoticeLostRevocations changes access while the store is unmounted, and then loses the site. A restore from the
@@ -49,7 +50,12 @@ func loseChange(t *testing.T, change accessChange) {
 		harness.Must(t, err)
 	}
 	run("project create shop")
-	run("robot create ci --project shop --role viewer") // Without a secret, a restore only warns.
+	if change.name != "member" { // A restore must also ask if no secret exists.
+		run("robot create ci --project shop --role viewer")
+	}
+	if change.name == "move" {
+		run("project create team --visibility public")
+	}
 	run("project member add shop user:ann --role viewer")
 	r.mustPushImages(1)
 	run("storage status --wait 100s")
