@@ -154,7 +154,8 @@ func (ev *evaluator) failsByRevocation(rule admissionRule, d Digest) bool {
 }
 
 // revokedUnderFormerTag reports whether a revoked image fails a rule that selects a former tag of the image or of its indexes.
-// In a pull-through cache, the image may have had any tag, because eviction ends its history.
+// In a pull-through cache, the image may have had any tag, because eviction ends its history. The same applies after an upgrade,
+// until the history is indexed.
 func (ev *evaluator) revokedUnderFormerTag(rule admissionRule, d Digest) bool {
 	requirement, ok := rule.(*metav1.Requirement)
 	if !ok || !ev.extendsRevocations() {
@@ -168,7 +169,8 @@ func (ev *evaluator) revokedUnderFormerTag(rule admissionRule, d Digest) bool {
 		return false
 	}
 	tags := append(ev.formerTagNames(ev.life(ev.repository), d), ev.restoredTags(ev.repository, d)...)
-	return ev.failsByRevocation(rule, d) && (appliesToAnyTag(rule, tags) || (inCache && ev.revokedForSigners(requirement, d)))
+	tagsUnknown := inCache || lacksFormerTags(ev.system, ev.life(ev.repository))
+	return ev.failsByRevocation(rule, d) && (appliesToAnyTag(rule, tags) || (tagsUnknown && ev.revokedForSigners(requirement, d)))
 }
 
 // hadRevokedSignature reports whether a manifest has a revoked signature by a signer of a rule, or had one before its eviction.
