@@ -60,7 +60,7 @@ func (c claimCall) checkDenialWarning(ctx context.Context, command string) error
 	awaitJobs()
 	for _, t := range c.readerPulls(ctx).denied() {
 		if before.succeeded(t) {
-			c.check(denialsAreWarnedOf, strings.Contains(strings.ToLower(preview), "denied"), "%s is denied after %q", t, preview)
+			c.check(denialsAreWarnedOf, strings.Contains(strings.ToLower(preview), "denied after"), "%s is denied after %q", t, preview)
 		}
 	}
 	return nil
