@@ -10,8 +10,7 @@ var excusedMethods = []methodExcuse{
 	{"CertificateService", "RenewCertificate", "needs an ACME server"},
 	{"ProviderService", "ResolveUser ResolveGroup", "needs an identity provider"},
 	{"DoctorService", "Examine", "examines the real host and its network"},
-	{"AdoptService", "Adopt", "needs the store of a previous registry"},
-	{"OldStoreService", "ListOldStores DecideOldStore", "needs the store of a previous registry"},
+	{"OldStoreService", "ListOldStores DecideOldStore", "no run migrates or decommissions an imported store"},
 	{"AnomalyService", "ListAnomalies TestAnomalyRules", "needs a long history of pulls"},
 	{"AuditService", "SetAuditRetention", "takes effect after days, and a run lasts minutes"},
 
