@@ -30,6 +30,8 @@ type Inventory interface {
 	// OnlyInRegion lists the stores of the other regions, and calls visit for each of the region's layers that none of them has.
 	// d is empty for a deleted layer that is kept for backups.
 	OnlyInRegion(ctx context.Context, region string, visit func(d meta.Digest, size int64) error) (warnings []string, err error)
+	// VerifyOtherRegions reads the other regions' copies of a store's layers. It returns an error if a layer has only damaged ones.
+	VerifyOtherRegions(ctx context.Context, store *metav1.RegionStore) error
 	// ImportedInRegion returns the imported stores that serve layers from the region's bucket or directory.
 	ImportedInRegion(ctx context.Context, region string) ([]string, error)
 	// BackupsInRegion reports whether the only location of the backups may be in the region's bucket or directory.
@@ -84,6 +86,40 @@ func (s regionState) store(region string) *adminv1.RegionStore {
 		}
 	}
 	return nil
+}
+
+// mayBeIntact reports whether a region's store can be read, or is only no longer configured, as in a move.
+func (s regionState) mayBeIntact(region string) bool {
+	return s.readable || s.store(region).GetLocation() != s.rows.Named(region).GetLocation()
+}
+
+// needsVerification reports whether giving up a store that may be intact would leave layers with a single copy.
+func (s regionState) needsVerification(region string) bool {
+	others := 0
+	for _, store := range s.report.GetStores() {
+		isFilled := s.rows.Named(store.GetRegion()).GetState() == metav1.RegionStoreState_REGION_STORE_STATE_FILLED
+		if store.GetRegion() != region && isFilled && store.GetProblem() == "" {
+			others++
+		}
+	}
+	return others <= 1 && s.mayBeIntact(region)
+}
+
+// verifyLastCopies reads the copies that remain without a region's store, while that store can still repair them.
+func (s regionService) verifyLastCopies(ctx context.Context, state regionState, region string) error {
+	if s.inventory == nil || !state.needsVerification(region) {
+		return nil
+	}
+	if err := s.inventory.VerifyOtherRegions(ctx, state.rows.Named(region)); err != nil {
+		return regionConflict("%v: with the store %s configured for region %s, run `pontoon storage scrub --wait`, and try again; "+
+			"if that store is destroyed, run `pontoon region declare-lost %[3]s --accept-loss`",
+			err, state.rows.Named(region).GetLocation(), region)
+	}
+	_, impact, err := s.preview(ctx, metav1.RegionStoreStep_REGION_STORE_STEP_LOSE, region)
+	if impact.GetLayers() > 0 {
+		return regionConflict("the store of region %s has the only copy of layers that were pushed meanwhile: try again", region)
+	}
+	return err
 }
 
 // read authorizes the caller and returns the current state. It also evaluates the given commands, without applying them.
@@ -168,11 +204,14 @@ func (s regionState) checkAdd(regions []string) error {
 func (s regionService) add(ctx context.Context, region string) error {
 	command, err := s.regions.PrepareRegion(ctx, region)
 	if step := command.GetChangeRegionStore().GetStep(); step == metav1.RegionStoreStep_REGION_STORE_STEP_LOSE {
+		var state regionState
 		var impact *adminv1.RegionImpact
-		_, impact, err = s.preview(ctx, step, region)
+		state, impact, err = s.preview(ctx, step, region)
 		if impact.GetLayers() > 0 || len(impact.GetWarnings()) > 0 {
 			err = regionConflict("the previous store of region %s may still be needed: "+
 				"`pontoon region declare-lost %[1]s` shows the reason, and replaces it after a confirmation", region)
+		} else if err == nil {
+			err = s.verifyLastCopies(ctx, state, region)
 		}
 	}
 	if err == nil {
@@ -269,7 +308,7 @@ func (s regionService) DeclareRegionLost(
 	}
 	if state.readable {
 		impact.Warnings = append(impact.Warnings, "the store of region "+region+" passed its last check, so it may be intact: "+
-			"run `pontoon storage scrub --wait` first to verify the other copies, and keep the store until it is replaced")
+			"keep it until it is replaced, because a preview compares only the sizes of the other copies")
 	}
 	var uncopied string
 	if state.readable && s.inventory != nil {
@@ -284,14 +323,23 @@ func (s regionService) DeclareRegionLost(
 		}
 	}
 	switch {
-	case req.GetDryRun():
-	case impact.GetLayers() > 0 && !req.GetAcceptLoss():
+	case req.GetDryRun(), req.GetAcceptLoss():
+	case impact.GetLayers() > 0:
 		err = field.See(regionConflict("the store of region %s has the only usable copy of %s: "+
 			"`pontoon region declare-lost %[1]s --dry-run` lists the images",
 			region, units.Count(impact.GetLayers(), "layer")), "accept_loss")
-	case uncopied != "" && !req.GetAcceptLoss():
+	case len(state.predecessors) > 0:
+		err = field.See(regionConflict("%s: accept the loss, and keep the store while you need them",
+			earlierBackupsAtRisk(state.predecessors)), "accept_loss")
+	case state.hasBackups && state.readable:
+		err = field.See(regionConflict("%s: accept the loss, and keep the store until the backup section names another location",
+			backupsAtRisk(region)), "accept_loss")
+	case uncopied != "":
 		err = field.See(regionConflict("%s", uncopied), "accept_loss")
 	default:
+		err = s.verifyLastCopies(ctx, state, region)
+	}
+	if err == nil && !req.GetDryRun() {
 		_, err = propose(ctx, s.ledger, changeRegion(step, region, state.rows.Named(region).GetId()))
 	}
 	return &adminv1.DeclareRegionLostResponse{Impact: impact}, err
@@ -320,7 +368,9 @@ func (s regionService) preview(
 		return s.ledger.View(ctx, meta.Read{Local: true}, func(v *meta.View) error { return addImpact(impact, v, d, size) })
 	})
 	state.recordsDiffer = len(impact.GetWarnings()) > 0
-	state.predecessors = s.inventory.PredecessorsInRegion(ctx, region)
+	if state.mayBeIntact(region) {
+		state.predecessors = s.inventory.PredecessorsInRegion(ctx, region)
+	}
 	if len(state.predecessors) > 0 {
 		impact.Warnings = append(impact.Warnings, earlierBackupsAtRisk(state.predecessors)+": do NOT delete it while you need them")
 	}

@@ -18,7 +18,7 @@ func newRegionAdd(a *app) *cobra.Command {
 			"layers. A store is used at once, and filled in the background. Once three stores are filled, a push is acknowledged\n" +
 			"only when two regions have its layers.\n\n" +
 			"Adding a store again changes nothing, except that it cancels its removal, or refills it if it was declared lost\n" +
-			"or its entry now names another, empty location.",
+			"or its entry now names another, empty location. With two stores, that first reads all layers in the other store.",
 		Example: "  pontoon region add eu us ap --wait 1h", Args: rangeArgs(1, meta.MaxRegionStores),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			req := &adminv1.AddRegionsRequest{Regions: args, Force: force}

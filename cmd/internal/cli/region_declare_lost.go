@@ -17,7 +17,9 @@ func newRegionDeclareLost(a *app) *cobra.Command {
 		Long: "Remove the records of all copies in a region's store. The region's nodes refill the store as soon as an empty bucket or\n" +
 			"directory replaces it. The old store is used again only after `pontoon region add`.\n" +
 			"A store that is only unreachable needs no command: it catches up when it returns.\n\n" +
-			"The preview lists the images that need a layer that no other usable store has. They must be pushed again.",
+			"The preview lists the images that need a layer that no other usable store has. They must be pushed again.\n" +
+			"If one of two stores is still readable, or its entry has changed, the command first reads all layers in the other\n" +
+			"store, at scrub.bandwidth. --accept-loss skips that.",
 		Example: "  pontoon region declare-lost ap --dry-run\n  pontoon region declare-lost ap", Args: exactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			send := func(preview bool) (*adminv1.DeclareRegionLostResponse, error) {

@@ -39,16 +39,16 @@ func newRegionList(a *app) *cobra.Command {
 
 // showRegions prints the stores. With a timeout, it first waits until they are settled. failIfLost makes lost layers an error.
 func (a *app) showRegions(ctx context.Context, timeout time.Duration, failIfLost bool) error {
-	req := &adminv1.ListRegionsRequest{CountLost: timeout == 0} // Counting is too expensive for each poll.
+	req := &adminv1.ListRegionsRequest{}
 	for deadline := time.After(timeout); ; {
 		res, err := call(ctx, a, regionService, regionClient.ListRegions, req)
 		retry := timeout > 0 && connect.CodeOf(err) == connect.CodeUnavailable // An election must not end the wait.
 		if err != nil && !retry {
 			return err
 		}
-		text := func(w io.Writer) { a.writeRegions(w, res) }
+		text := func(w io.Writer) { a.writeRegions(w, res, req.GetCountLost()) }
 		settled := err == nil && !slices.ContainsFunc(res.GetStores(), isUnsettled)
-		if settled && !req.GetCountLost() {
+		if settled && timeout > 0 && !req.GetCountLost() { // Counting reads all layer rows, so only the end of a wait does it.
 			req.CountLost = true
 			continue
 		}
@@ -61,6 +61,7 @@ func (a *app) showRegions(ctx context.Context, timeout time.Duration, failIfLost
 		if settled || timeout == 0 {
 			return a.show(res, text)
 		}
+		req.CountLost = false
 		select {
 		case <-time.After(replicaPollInterval):
 		case <-deadline:
@@ -81,7 +82,7 @@ func isUnsettled(s *adminv1.RegionStore) bool {
 	return state != "filled" && state != "not added"
 }
 
-func (a *app) writeRegions(w io.Writer, res *adminv1.ListRegionsResponse) {
+func (a *app) writeRegions(w io.Writer, res *adminv1.ListRegionsResponse, countedLost bool) {
 	if len(res.GetStores()) == 0 {
 		verb.Say(w, "all nodes share one store; for a store in each region, see `pontoon region add --help`")
 		return
@@ -93,6 +94,9 @@ func (a *app) writeRegions(w io.Writer, res *adminv1.ListRegionsResponse) {
 	}
 	a.writeTable(w, "REGION\tSTATE\tPENDING\tNODES\tLOCATION", rows)
 	verb.Say(w, "%s", words.RegionCopies(res))
+	if !countedLost {
+		verb.Say(w, "lost layers are not counted here: `pontoon status` names their images")
+	}
 	for _, s := range res.GetStores() {
 		if s.GetProblem() != "" {
 			verb.Say(w, "problem: %s: %s", s.GetRegion(), s.GetProblem())

@@ -9,7 +9,9 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/pontoon-registry/pontoon/blobs"
 	"github.com/pontoon-registry/pontoon/blobs/paced"
@@ -31,19 +33,26 @@ type Inventory struct {
 	member *Member
 	// listedLayers is the progress of the running calls of listRemaining.
 	listedLayers atomic.Int64
+	// verified holds the time at which VerifyOtherRegions last succeeded, by store ID.
+	verified sync.Map
 }
 
+// verifiedFor is how long a repeated command relies on the result of VerifyOtherRegions, which can take hours.
+const verifiedFor = time.Hour
+
 // listRemaining lists the cluster's own stores before a copy is released, and calls uncopied for each needed layer that none has.
-// It lists only the stores that remains selects. A store that cannot be listed has no copies.
+// It lists only the stores that remains selects. A store that cannot be listed has no copies. reads selects the stores in which
+// the content is verified.
 func (in *Inventory) listRemaining(
-	ctx context.Context, remains func(listedStore) bool, needs func(replica.ListedLayer) bool, uncopied func(replica.ListedLayer) error,
+	ctx context.Context, remains func(listedStore) bool, reads func(context.Context, listedStore) bool,
+	needs func(replica.ListedLayer) bool, uncopied func(replica.ListedLayer) error,
 ) ([]string, error) {
 	stores := slices.DeleteFunc(in.member.allStores(ctx), func(s listedStore) bool { return !remains(s) })
 	var listings []*replica.Listing
 	for _, s := range stores {
 		listings = append(listings, &replica.Listing{
 			Store: s.store.Blobs, Region: s.region, Needs: needs, Err: s.admit(ctx),
-			Reader: paced.NewReader(in.cfg.Scrub.Bandwidth), Damaged: in.hasBadLayers(ctx, s),
+			Reader: paced.NewReader(in.cfg.Scrub.Bandwidth), Damaged: reads(ctx, s),
 		})
 	}
 	var checked int64
@@ -95,7 +104,7 @@ func (in *Inventory) regionHasBadLayers(ctx context.Context, region string) bool
 func (in *Inventory) OnlyInRegion(ctx context.Context, region string, visit func(meta.Digest, int64) error) ([]string, error) {
 	isOther := func(s listedStore) bool { return s.region != region }
 	isInRegion := func(l replica.ListedLayer) bool { return l.IsExpectedIn(region) }
-	warnings, err := in.listRemaining(ctx, isOther, isInRegion, func(l replica.ListedLayer) error {
+	warnings, err := in.listRemaining(ctx, isOther, in.hasBadLayers, isInRegion, func(l replica.ListedLayer) error {
 		d, err := meta.ParseDigest(l.Digest)
 		if err != nil {
 			return err
@@ -108,6 +117,23 @@ func (in *Inventory) OnlyInRegion(ctx context.Context, region string, visit func
 	}
 	more, err := in.neededByBackups(ctx, region, visit)
 	return append(warnings, more...), err
+}
+
+// VerifyOtherRegions implements admin.Inventory.
+func (in *Inventory) VerifyOtherRegions(ctx context.Context, store *metav1.RegionStore) error {
+	if last, found := in.verified.Load(store.GetId()); found && time.Since(last.(time.Time)) < verifiedFor {
+		return nil
+	}
+	isOther := func(s listedStore) bool { return s.region != store.GetRegion() }
+	always := func(context.Context, listedStore) bool { return true }
+	isCopied := func(l replica.ListedLayer) bool { return l.IsExpectedIn(store.GetRegion()) && len(l.Regions) > 1 }
+	warnings, err := in.listRemaining(ctx, isOther, always, isCopied, func(l replica.ListedLayer) error {
+		return fmt.Errorf("no other store has an intact copy of layer %s", l.Digest)
+	})
+	if err == nil {
+		in.verified.Store(store.GetId(), time.Now())
+	}
+	return withWarnings(err, warnings)
 }
 
 // neededByRegions returns warnings if deleting a region's bucket or directory would affect the store of another region.
@@ -134,16 +160,17 @@ func (in *Inventory) neededByRegions(ctx context.Context, region string) (warnin
 
 // PredecessorsInRegion implements admin.Inventory.
 func (in *Inventory) PredecessorsInRegion(ctx context.Context, region string) (clusters []string) {
-	if !in.CanReadRegion(ctx, region) {
-		return nil
-	}
-	archive := in.member.Backups.Archive
+	archive, unknown := in.member.Backups.Archive, false
 	if archive == nil || BackupsFollowLayers(in.cfg) {
-		archive = in.member.Stores.Regional[region].Archive
+		store := in.member.Stores.Regional[region]
+		if store == nil {
+			return nil
+		}
+		archive, unknown = store.Archive, !in.CanReadRegion(ctx, region)
 	}
 	system, _ := in.member.node.System() // Health checks report an unreadable state.
 	for _, old := range meta.RestoreSources(system) {
-		if mayHaveObjects(ctx, archive, backup.Prefix+old.GetClusterId()+"/") {
+		if unknown || mayHaveObjects(ctx, archive, backup.Prefix+old.GetClusterId()+"/") {
 			clusters = append(clusters, old.GetClusterId())
 		}
 	}
@@ -191,7 +218,7 @@ func (in *Inventory) CheckMigrated(ctx context.Context, name string) error {
 		})
 		return meta.KindOf(err) != metav1.Kind_KIND_UNKNOWN
 	}
-	warnings, err := in.listRemaining(ctx, servesPulls, isInOldStore, func(l replica.ListedLayer) error {
+	warnings, err := in.listRemaining(ctx, servesPulls, in.hasBadLayers, isInOldStore, func(l replica.ListedLayer) error {
 		return fmt.Errorf("the migrated layer %s is missing or unreadable in the cluster's own storage: restore it there, "+
 			"or run `pontoon gc verify --mark-lost` and push its images again from the old registry", l.Digest)
 	})
@@ -203,7 +230,7 @@ func (in *Inventory) CheckMigrated(ctx context.Context, name string) error {
 func (in *Inventory) CheckPrunable(ctx context.Context) ([]string, error) {
 	all := func(listedStore) bool { return true }
 	isNotLost := func(l replica.ListedLayer) bool { return !l.Lost }
-	warnings, err := in.listRemaining(ctx, all, isNotLost, func(l replica.ListedLayer) error {
+	warnings, err := in.listRemaining(ctx, all, in.hasBadLayers, isNotLost, func(l replica.ListedLayer) error {
 		return fmt.Errorf("a readable copy of layer %s was found in neither store, so the replica's older data may be needed: "+
 			"repair the primary store, push the layer's images again, or accept the loss with `pontoon gc verify --mark-lost`", l.Digest)
 	})
