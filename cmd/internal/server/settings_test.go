@@ -8,11 +8,14 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/pontoon-registry/pontoon/api/words"
+	"github.com/pontoon-registry/pontoon/cluster/trust"
 	"github.com/pontoon-registry/pontoon/cmd/config"
 	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/health"
 )
 
 func TestAChangeThatOutlastsARollingRestartIsAProblem(t *testing.T) {
@@ -65,6 +68,30 @@ func TestAChangedPasswordIsRecordedForStandbysWithinATerm(t *testing.T) {
 			t.Errorf("the digest changed from %s to %s, and the record is %s (%v)", before, after, recorded, err)
 		}
 	}, "REGISTRY_AUTH_HTPASSWD_PATH="+path)
+}
+
+func TestASecondClusterSecretIsAProblemAfterADay(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		current, retired := strings.Repeat("a", 64), strings.Repeat("b", 64)
+		keys, err := trust.New([]string{current}, "node", time.Now)
+		must(t, err)
+		r := &registry{secrets: &clusterSecrets{trust: keys}, settings: settingsWatch{interval: settingsInterval, grace: settingsGrace}}
+		var jobs health.Registry
+		go jobs.Run(t.Context(), "settings", false, r.watchOwnSettings)
+		expectAfter := func(d time.Duration, want bool) {
+			t.Helper()
+			time.Sleep(d)
+			if got := fmt.Sprint(jobs.Status(t.Context())); strings.Contains(got, "finish the rotation") != want {
+				t.Errorf("after %v: got %s, want a problem: %v", d, got, want)
+			}
+		}
+		expectAfter(2*maxRotation, false)
+		must(t, keys.Reload([]string{current, retired}))
+		expectAfter(maxRotation-time.Hour, false)
+		expectAfter(2*time.Hour, true)
+		must(t, keys.Reload([]string{current}))
+		expectAfter(time.Hour, false)
+	})
 }
 
 const memberConfig = `version: 0.1
