@@ -32,6 +32,9 @@ func (s *Standby) watchRevocations(ctx context.Context, following bool) error {
 	defer v.Close()
 	clock, _, _ := v.Timelines() // AwaitedRevocation returns the error.
 	w, revoked := s.revocations, clock.GetRevokedWallTime()
+	if clock.GetIndex() == 0 { // Below command version 12, any entry may be a revocation.
+		revoked = clock.GetWallTime()
+	}
 	mayHaveArrived := w.awaited != 0 && revoked != w.revoked
 	if !mayHaveArrived && time.Since(w.checked) < revocationInterval {
 		return w.err

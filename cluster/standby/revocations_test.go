@@ -120,3 +120,26 @@ func TestAStandbyThatCannotFollowChecksForRevocations(t *testing.T) {
 		})
 	}
 }
+
+func TestAStandbyThatKeepsUpServesBeforeFinalization(t *testing.T) {
+	withSites(t, func(t *testing.T, p *primarySite, _ *Standby) {
+		c := p.standbyConfig("watching")
+		var changing atomic.Bool
+		c.AwaitedRevocation = func(_ context.Context, _ string, v *meta.View) (int64, error) {
+			if changing.Load() {
+				return v.WallTime() + 1, nil // It always lacks the last change.
+			}
+			return 0, nil
+		}
+		s, err := Open(c)
+		check(t, err)
+		start(t, func(ctx context.Context) error { s.Run(ctx); return s.Close() })
+		time.Sleep(untilFollowed)
+		changing.Store(true)
+		for i := range int(2 * revocationGrace / time.Second) {
+			p.must(`create_project {project: "team%d"}`, i)
+			time.Sleep(time.Second)
+			check(t, s.Ready(t.Context()))
+		}
+	})
+}

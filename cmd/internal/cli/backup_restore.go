@@ -78,7 +78,7 @@ func newBackupRestore(a *app) *cobra.Command {
 	cmd.Flags().BoolVar(&opts.acceptMissing, "accept-missing", false,
 		"check every layer, list the missing ones, mark them as lost, and continue")
 	cmd.Flags().BoolVar(&opts.acceptReaders, "accept-readers", false,
-		"continue even if all users or anonymous users could pull images that were deleted or moved after the restore point")
+		"continue even if the configuration lacks the old cluster's login, or images that were deleted or moved later become public")
 	cmd.Flags().BoolVar(&opts.revokeSecrets, "revoke-secrets", false,
 		"revoke all robot secrets, personal access tokens and passwords of local users, even if the newest permissions are available")
 	cmd.Flags().BoolVar(&opts.keepSecrets, "keep-secrets", false,
@@ -167,7 +167,9 @@ func (a *app) restoreSnapshot(ctx context.Context, opts snapshotRestoreOptions) 
 	if err := a.revokeSecretsIfRequested(into, opts, result.permissions); err != nil {
 		return err
 	}
-	verb.Warn(a.err, changedSecuritySettings(c, into.View()))
+	if err := a.checkSecuritySettings(c, into.View(), opts.acceptReaders); err != nil {
+		return err
+	}
 	result.permissions.Undecryptable, err = a.warnOfMissingSecret(c.Config, into.View())
 	if err != nil {
 		return err

@@ -56,7 +56,7 @@ func (a *app) checkLaterChanges(c *config.Config, heads outdated.Progress, l *ba
 
 // checkLaterRevocations returns an error if the cluster, or a cluster that has replaced it, may have revoked access after newest.
 func (a *app) checkLaterRevocations(ctx context.Context, source *snapshotSource, heads outdated.Progress, newest *backup.Loaded) error {
-	if missing := heads.MissingRevocation(newest.System, newest.Revoked); missing != 0 {
+	if missing := heads.MissingFromBackup(newest); missing != 0 {
 		return missingRevocationError{fmt.Errorf("the backup lacks a change of access at %s", formatWallTime(missing))}
 	}
 	id := newest.System.GetClusterId()

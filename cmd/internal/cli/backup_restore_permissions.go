@@ -64,7 +64,7 @@ func (a *app) bootstrapWithPermissions(
 		newest.Doubt = a.checkLaterRevocations(ctx, from.source, restored.heads, newest.Loaded)
 	}
 	permissions.lacksRevocation = errors.As(newest.Doubt, new(missingRevocationError)) ||
-		restored.heads.MissingRevocation(newest.System, newest.Revoked) != 0
+		restored.heads.MissingFromBackup(newest.Loaded) != 0
 	if newest.Doubt != nil {
 		permissions.Doubt = newest.Doubt.Error()
 	}
@@ -83,17 +83,27 @@ func (a *app) bootstrapWithPermissions(
 	return permissions, err
 }
 
-// changedSecuritySettings returns a warning for each security setting that differs from the restored cluster's. It closes v.
-func changedSecuritySettings(c *config.Loaded, v *meta.View) (warnings []string) {
+// checkSecuritySettings warns of each security setting that differs from the restored cluster's. It fails if the login would be
+// lost, unless accepted is set. It closes v.
+func (a *app) checkSecuritySettings(c *config.Loaded, v *meta.View, accepted bool) error {
 	defer v.Close()
+	switch {
+	case c.Auth.Login() || accepted:
+	case v.Access().RequiresLogin():
+		return &exitError{exitConflict, errors.New("nothing was restored: the old cluster required a login, and this configuration " +
+			"would give every client all permissions. Copy the section auth, or use --accept-readers")}
+	case !v.Access().RecordsLogin():
+		_, _ = fmt.Fprintln(a.err, "warning: this configuration requires no login, and the backup does not record whether "+
+			"the old cluster did: check the section auth before you start the node")
+	}
 	recorded := v.Access().SecuritySettings()
 	for _, s := range c.Security() {
 		if value, known := recorded[s.GetName()]; known && value != s.GetValue() {
-			warnings = append(warnings, fmt.Sprintf("%s is %q in this configuration, and was %q in the old cluster: "+
-				"check it before you start the node", s.GetName(), s.GetValue(), value))
+			_, _ = fmt.Fprintf(a.err, "warning: %s is %q in this configuration, and was %q in the old cluster: "+
+				"check it before you start the node\n", s.GetName(), s.GetValue(), value)
 		}
 	}
-	return warnings
+	return nil
 }
 
 // checkReaders lists the repositories whose restored images gain readers. It fails if those include all users, unless accepted is set.

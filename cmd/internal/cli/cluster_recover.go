@@ -15,6 +15,7 @@ import (
 	"github.com/pontoon-registry/pontoon/cluster/backup"
 	"github.com/pontoon-registry/pontoon/cmd/config"
 	"github.com/pontoon-registry/pontoon/cmd/internal/recovery/outdated"
+	"github.com/pontoon-registry/pontoon/cmd/verb"
 )
 
 func newClusterRecover(a *app) *cobra.Command {
@@ -77,6 +78,7 @@ func (a *app) checkLosses(r *cluster.Recovery, heads outdated.Progress, keepSecr
 		problem = "this node lacks changes that may include revocations, so revoked credentials may work again after a recovery"
 	}
 	if missing == 0 {
+		verb.Warn(a.err, outdated.RevocationWarnings(system))
 		return nil
 	}
 	if !keepSecrets {

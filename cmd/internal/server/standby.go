@@ -122,7 +122,7 @@ func (r *registry) failoverLosses(ctx context.Context, v *meta.View) (warnings [
 	if err != nil {
 		return nil, 0, err
 	}
-	warnings = slices.Sorted(maps.Values(r.differencesFrom(v)))
+	warnings = append(slices.Sorted(maps.Values(r.differencesFrom(v))), outdated.RevocationWarnings(system)...)
 	heads, err := outdated.ReadProgress(ctx, system.GetClusterId(), r.stores.First.Archive)
 	end := backup.Position{Incarnation: system.GetIncarnation(), Index: v.Index(), WallTime: v.WallTime()}
 	if lost := heads.DescribeLaterChanges("the replica's log", end); lost != "" {

@@ -47,7 +47,8 @@ func (g *Guard) examine(ctx context.Context, d depth, l Location, before finding
 	// A follower does not read the stores regularly. If its leader has missed a takeover, the leader pauses the cluster.
 	watching := before.isRecent() || own.system.GetLeader() != g.cfg.Node.ID()
 	f := evaluate(l, r, own, before, watching)
-	if f.Successor.Cause.IsTakeover() && l.Heads != nil && l.Role != succession.Backups {
+	needsOthers := f.Successor.Cause.IsTakeover() || d.thorough || !before.isRecent() || before.othersUnread
+	if needsOthers && l.Heads != nil && l.Role != succession.Backups {
 		f.addOtherClusters(readCtx, l.Heads, own, before)
 	}
 	return f, nil

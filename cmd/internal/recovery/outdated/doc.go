@@ -12,8 +12,9 @@
 //   - OUTDATED-3: an outdated cluster rejects pushes, because restoring the newer state would lose them. It stops its jobs
 //     within a second. Below command version 11, which cannot resume, only the upgraded nodes do that.
 //   - OUTDATED-4: after [Config.MaxAge], it is unready and serves only the local socket. Restarts do not extend that time.
-//     That applies at once if a head of the cluster or of its successor shows a revocation that the cluster lacks, which needs
-//     command version 12. A revocation of its original pauses a cluster. That of another copy is reported with the conflict.
+//     That applies at once if a head of the cluster or of its successor shows a revocation that the cluster lacks. Below command
+//     version 12, every change of access counts. From that version on, a revocation of its original pauses a cluster.
+//     That of another copy is reported with the conflict.
 //     With [Config.IgnoreRevocations], only the time applies.
 //   - OUTDATED-5: resuming starts a new incarnation, so it overwrites no newer backup.
 //   - OUTDATED-6: a recovered cluster is a guest until it takes ownership of the store. A guest writes no head or audit file,
@@ -21,6 +22,8 @@
 //     If the store has no marker of the cluster, resuming ends that wait.
 //   - OUTDATED-7: a pause that only a copy of the primary store has caused is recorded as such. With the original store, the
 //     cluster serves pulls again, and resumes without a loss.
+//   - OUTDATED-8: a cluster pauses if a cluster that was restored from it has revoked access while it was stopped, as before a
+//     canceled restore. It must have been stopped since the restore, or for ten minutes. That needs command version 12.
 //
 // # Non-guarantees
 //

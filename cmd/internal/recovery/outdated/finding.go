@@ -30,8 +30,10 @@ type finding struct {
 	witnessed string
 	// writtenTo is the location's name if a head of this history has it, and otherwise that in any such head.
 	writtenTo string
-	// missingRevocation is the result of ownHistory.missingRevocation.
+	// missingRevocation is the wall time of the last revocation that the cluster lacks, or 0.
 	missingRevocation int64
+	// othersUnread is true if addOtherClusters has failed.
+	othersUnread bool
 	// later lists the later incarnations of this cluster.
 	later []backup.Position
 }
@@ -86,7 +88,7 @@ func evaluate(l Location, r records, own ownHistory, before finding, watching bo
 	if isLater || (own.isSameIncarnation(r.archived) && own.lacks(r.archived)) {
 		f.ForeignBackups = r.archived.Index
 	}
-	f.missingRevocation = own.missingRevocation(r.heads)
+	f.missingRevocation = max(own.missingRevocation(r.heads), own.missingAccessChange(r.heads))
 	witnessed := f.addHeads(own)
 	f.addLogEnd(own, r.archived, own.lacks(backup.Position{Index: r.archived.ChangedIndex, WallTime: r.archived.ChangedWallTime}))
 	f.addLogEnd(own, r.position, r.position.WallTime == 0) // Only a release without heads omits the time.

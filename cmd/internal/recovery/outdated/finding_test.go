@@ -18,6 +18,7 @@ import (
 )
 
 // textLog is a log without timelines. Entry n was written at the time n*100, and is a client change if it is a 'c'.
+// An 'r' revokes a secret.
 type textLog string
 
 func (l textLog) State() (uint64, []byte) { return uint64(len(l)), nil }
@@ -30,6 +31,8 @@ func (l textLog) Entries(after uint64, _ int64) ([]meta.LogEntry, []byte, error)
 	switch l[after] {
 	case '?':
 		return nil, nil, errors.New("compacted")
+	case 'r':
+		c.Kind = &metav1.Command_RevokeSecret{RevokeSecret: &metav1.RevokeSecret{}}
 	case 'c':
 		c.Envelope = &metav1.Envelope{Actor: &metav1.Actor{Method: "socket"}}
 	}
@@ -40,8 +43,16 @@ func (l textLog) Entries(after uint64, _ int64) ([]meta.LogEntry, []byte, error)
 func TestLastChangeInTheLog(t *testing.T) {
 	idle := strings.Repeat(".", 3*scanEntries)
 	for log, want := range map[string]uint64{"...": 0, "c.c" + idle: 3, "??.c" + idle: 4, "??" + idle: 2} {
-		if got := new(changeSearch).last(textLog(log), uint64(len(log))); got.Index != want {
+		if got := new(changeSearch).last(textLog(log), uint64(len(log)), backup.DescribeEntry); got.Index != want {
 			t.Errorf("%.10s: got %v, expected index %d", log, got, want)
+		}
+	}
+}
+
+func TestLastChangeOfAccessInTheLog(t *testing.T) {
+	for log, want := range map[textLog]int64{"c.c": 0, "r.rc.": 300, "??c": 0} {
+		if got := new(changeSearch).last(log, uint64(len(log)), changesAccess); got.Time != want {
+			t.Errorf("%s: got %v, expected the time %d", log, got, want)
 		}
 	}
 }
@@ -79,7 +90,7 @@ func TestRecordsWithoutTimelines(t *testing.T) {
 		},
 	} {
 		own := ownHistory{system: &metav1.System{ClusterId: "own", Incarnation: 1}, log: c.log}
-		own.Changed = new(changeSearch).last(c.log, uint64(len(c.log)))
+		own.Changed = new(changeSearch).last(c.log, uint64(len(c.log)), backup.DescribeEntry)
 		f := evaluate(Location{Role: c.role}, c.records, own, finding{}, false)
 		d := newFindings(succession.Cluster{}, []finding{f})
 		if d.Pause != c.pause || strings.Contains(d.Problem, "two histories") != c.split {

@@ -44,9 +44,9 @@ type Config struct {
 // Guard detects that the cluster is outdated, and holds back jobs and changes. It is a decorator of the ledger.
 type Guard struct {
 	meta.Ledger
-	cfg     Config
-	changes changeSearch
-	leads   atomic.Bool
+	cfg                    Config
+	changes, accessChanges changeSearch
+	leads                  atomic.Bool
 
 	mu         sync.Mutex // serializes the changes of state, and guards publishers
 	state      atomic.Pointer[state]

@@ -39,6 +39,12 @@ type head struct {
 	Revoked int64 `json:"revoked,omitempty"`
 	// FirstRevoked has the first such change of each timeline.
 	FirstRevoked []int64 `json:"first_revoked,omitempty"`
+	// PossiblyRevoked is the last change of access from before command version 12, which may have been a grant.
+	PossiblyRevoked succession.Moment `json:"possibly_revoked,omitzero"`
+	// Restored has the wall time of each restore that led to this cluster, by the ID of its source.
+	Restored map[string]int64 `json:"restored,omitempty"`
+	// Tentative is true for a restored cluster that has neither resumed nor taken the store, and so may be a drill.
+	Tentative bool `json:"tentative,omitempty"`
 	// Owned is true if the store's marker has ever named this incarnation.
 	Owned bool `json:"owned,omitempty"`
 	// Store is the name of the location to which the head was written. A copy of the location keeps it.

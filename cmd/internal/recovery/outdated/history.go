@@ -49,9 +49,9 @@ func (g *Guard) readHistory(ctx context.Context, read meta.Read) (own ownHistory
 	case err != nil:
 		return own, fmt.Errorf("%w: %w", errNoQuorum, err)
 	case len(own.Timelines) == 0:
-		own.Changed = g.changes.last(own.log, own.Last.Index)
+		own.Changed = g.changes.last(own.log, own.Last.Index, backup.DescribeEntry)
 	case own.Changed.Index <= own.Timelines[0].Index:
-		if earlier := g.changes.last(own.log, own.Timelines[0].Index); earlier.Index > own.Changed.Index {
+		if earlier := g.changes.last(own.log, own.Timelines[0].Index, backup.DescribeEntry); earlier.Index > own.Changed.Index {
 			own.Changed = earlier
 		}
 	}
@@ -80,7 +80,10 @@ func historyOf(v *meta.View) (own ownHistory, err error) {
 	return own, err
 }
 
-// changeSearch finds the last client change in the log, for the entries whose command version does not record it in the state.
+// entryTest returns the wall time of an entry, and whether it is a change that a search looks for.
+type entryTest func(meta.LogEntry) (wall int64, isChange bool)
+
+// changeSearch finds the last change of a kind in the log, for the entries whose command version does not record it in the state.
 type changeSearch struct {
 	mu sync.Mutex
 	// found is the last change up to the index searched.
@@ -88,13 +91,13 @@ type changeSearch struct {
 	found    succession.Moment
 }
 
-// last searches backwards from an index. A compacted entry counts as a change.
-func (c *changeSearch) last(log backup.Entries, through uint64) succession.Moment {
+// last searches backwards from an index. A compacted entry counts as a change. All calls must pass the same test.
+func (c *changeSearch) last(log backup.Entries, through uint64, test entryTest) succession.Moment {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for end, step := through, uint64(scanEntries); end > c.searched; {
 		after := end - min(step, end-c.searched)
-		change, err := lastChangeIn(log, after, end)
+		change, err := lastChangeIn(log, after, end, test)
 		if err != nil && step > 1 {
 			step /= 2
 			continue
@@ -112,14 +115,14 @@ func (c *changeSearch) last(log backup.Entries, through uint64) succession.Momen
 	return c.found
 }
 
-func lastChangeIn(log backup.Entries, after, through uint64) (change succession.Moment, err error) {
+func lastChangeIn(log backup.Entries, after, through uint64, test entryTest) (change succession.Moment, err error) {
 	for after < through {
 		entries, _, err := log.Entries(after, scanBytes)
 		if err != nil || len(entries) == 0 {
 			return change, err
 		}
 		for _, e := range entries {
-			if wall, isChange := backup.DescribeEntry(e); isChange && e.Index <= through {
+			if wall, isChange := test(e); isChange && e.Index <= through {
 				change = succession.Moment{Index: e.Index, Time: wall}
 			}
 			after = e.Index

@@ -91,13 +91,17 @@ func (p *publisher) publishFinding(ctx context.Context, l Location, f finding, f
 	if err != nil {
 		return err
 	}
-	// A drill leaves nothing in the store. A replica or a regional store may be that of another cluster.
+	// A drill leaves nothing in the store, unless it revokes access (OUTDATED-8). A replica or a regional store may be that of
+	// another cluster.
 	usable := !own.paused && (l.Role == succession.Primary || l.Role == succession.Backups)
-	if owner.OwnershipOf(own.system) != s.self || (!f.owned && !usable) {
+	revokedSinceRestore := own.system.GetRestored() != nil && own.revoked != 0 && l.Name == p.locate(succession.Primary).Name
+	if owner.OwnershipOf(own.system) != s.self || (!f.owned && !usable && !revokedSinceRestore) {
 		return nil
 	}
 	next := head{History: own.History, Incarnation: s.self.Incarnation, Life: s.self.Life, Owned: f.owned, Revoked: own.revoked}
 	next.Store, next.Witnessed, next.Written, next.FirstRevoked = l.Name, f.witnessed, time.Now(), own.firstRevoked
+	next.Restored, next.Tentative = restoreTimes(own.system), own.paused && !f.owned
+	next.PossiblyRevoked = p.accessChanges.last(own.log, own.lastUnrecorded(), changesAccess)
 	if !p.isDue(next, f, own.silence(), flush) {
 		p.prune(ctx, l, f, "")
 		return nil
@@ -111,12 +115,13 @@ func (p *publisher) publishFinding(ctx context.Context, l Location, f finding, f
 func (p *publisher) isDue(next head, f finding, silence time.Duration, flush bool) bool {
 	age := time.Since(p.stored)
 	_, listed := f.heads[p.name]
+	revoked := next.Revoked != p.last.Revoked || next.PossiblyRevoked != p.last.PossiblyRevoked
 	switch {
 	case next.Incarnation != p.last.Incarnation, next.Owned != p.last.Owned, next.Witnessed != p.last.Witnessed:
 		return true
 	case !slices.Equal(next.Timelines, p.last.Timelines), !listed && f.began.After(p.stored):
 		return true
-	case next.Revoked != p.last.Revoked && (flush || age >= changeInterval):
+	case revoked && (flush || age >= changeInterval):
 		return true
 	case next.Last != p.last.Last && age >= min(idleInterval, silence/3):
 		return true

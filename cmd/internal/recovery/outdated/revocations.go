@@ -1,12 +1,10 @@
 package outdated
 
 import (
-	"context"
 	"maps"
 	"slices"
 	"time"
 
-	"github.com/pontoon-registry/pontoon/blobs"
 	"github.com/pontoon-registry/pontoon/cluster/backup"
 	"github.com/pontoon-registry/pontoon/meta"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
@@ -67,7 +65,7 @@ func (o ownHistory) awaitedRevocation(heads map[string]head) (last int64) {
 			last = max(last, h.Revoked)
 		}
 	}
-	return last
+	return max(last, o.missingAccessChange(heads))
 }
 
 // MissingRevocation returns the wall time of the last revocation that a state lacks, or 0. revoked is that of the state's last one.
@@ -94,21 +92,6 @@ func (p Progress) IsRevocation(wall int64) bool {
 		}
 	}
 	return false
-}
-
-// addOtherClusters reads the heads of all clusters in a store, because a successor writes them under its own ID.
-func (f *finding) addOtherClusters(ctx context.Context, archive blobs.Archive, own ownHistory, before finding) {
-	var r records
-	if r.readHeads(ctx, archive, "", finding{}) != nil { // The error must not prevent the pause. The next comparison retries.
-		f.missingRevocation = max(f.missingRevocation, before.missingRevocation)
-		return
-	}
-	for name, h := range r.heads {
-		if meta.InLineage(own.system, h.cluster) {
-			delete(r.heads, name) // Its own heads have been compared, and a predecessor was replaced on purpose.
-		}
-	}
-	f.missingRevocation = max(f.missingRevocation, own.missingRevocation(r.heads))
 }
 
 // missingRevocation returns the highest value of all findings.

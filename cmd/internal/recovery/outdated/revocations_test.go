@@ -114,3 +114,32 @@ func TestAnyChangeBeforeFinalizationMayBeARevocation(t *testing.T) {
 		}
 	}
 }
+
+func TestAStateBeforeFinalizationLacksAChangeOfAccess(t *testing.T) {
+	const access = `{"possibly_revoked": {"index": 4, "time": 400}}`
+	for name, c := range map[string]struct {
+		log     textLog
+		cluster string
+		fields  string
+		want    int64
+	}{
+		"behind":           {"c..", "own", access, 400},
+		"only pushes":      {"c..", "own", `{}`, 0},
+		"has the change":   {"c..c.", "own", access, 0},
+		"in a successor":   {"c..c.", "next", access, 400},
+		"after finalizing": {"c..", "own", `{"revoked": 650}`, 650},
+	} {
+		h := head{History: forkedHistory(600), Incarnation: 1, cluster: c.cluster}
+		signtest.Must(t, json.Unmarshal([]byte(c.fields), &h))
+		heads := map[string]head{"h": h}
+		own := ownHistory{system: &metav1.System{ClusterId: "own", Incarnation: 1, Version: 11}}
+		own.Last = succession.Moment{Index: uint64(len(c.log)), Time: int64(len(c.log)) * 100}
+		if got := own.awaitedRevocation(heads); got != c.want {
+			t.Errorf("%s: a standby got %d, expected %d", name, got, c.want)
+		}
+		own.log = c.log
+		if got := evaluate(Location{}, records{heads: heads}, own, finding{}, false).missingRevocation; got != c.want {
+			t.Errorf("%s: a cluster got %d, expected %d", name, got, c.want)
+		}
+	}
+}

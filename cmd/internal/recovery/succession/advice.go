@@ -16,6 +16,7 @@ const (
 	newerReplica Cause = "its replica is newer than its state"
 	Replaced     Cause = "a restored cluster has taken over: push to that cluster"
 	FailedOver   Cause = "its standby site has taken over: push to that site"
+	Canceled     Cause = "a cluster that was restored in its place has revoked access"
 )
 
 // IsTakeover reports whether the cluster must take its store back before it can resume.
@@ -28,7 +29,7 @@ func (c Cause) Rank() int {
 
 func (s Store) cause() Cause {
 	switch {
-	case s.Successor.Cause.IsTakeover():
+	case s.Successor.Cause.IsTakeover(), s.Successor.Cause == Canceled:
 		return s.Successor.Cause
 	case s.ForeignBackups == 0:
 		return NewerMarker
@@ -55,6 +56,9 @@ func (c Cause) Advice(clusterID string) string {
 		return retire
 	case Replaced:
 		return "if the restored cluster was only a drill, stop it and see `pontoon cluster resume --dry-run`. Otherwise " + retire
+	case Canceled:
+		return "to keep the restored cluster, stop these nodes. To cancel the restore, stop that cluster, " +
+			"repeat its revocations with commands on one of these nodes, and run `pontoon cluster resume --discard-newer`"
 	case NewerBackups:
 		return putBack + stop + restore + resume
 	case newerReplica:

@@ -1,0 +1,66 @@
+package outdated
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/pontoon-registry/pontoon/blobs"
+	"github.com/pontoon-registry/pontoon/cluster/backup"
+	"github.com/pontoon-registry/pontoon/cmd/internal/recovery/succession"
+	"github.com/pontoon-registry/pontoon/meta"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+// minOutage is the time without log entries that shows more than a restart. An idle cluster writes an entry every minute.
+const minOutage = 10 * time.Minute
+
+// restoreTimes returns the value for head.Restored.
+func restoreTimes(system *metav1.System) map[string]int64 {
+	times := map[string]int64{}
+	for _, source := range meta.RestoreSources(system) {
+		times[source.GetClusterId()] = source.GetRestoredWallTime()
+	}
+	return times
+}
+
+// addOtherClusters reads the heads of all clusters in a store, because a successor writes them under its own ID.
+func (f *finding) addOtherClusters(ctx context.Context, archive blobs.Archive, own ownHistory, before finding) {
+	var r records
+	if r.readHeads(ctx, archive, "", *f) != nil { // The error must not prevent the pause. The next comparison retries.
+		f.missingRevocation, f.othersUnread = max(f.missingRevocation, before.missingRevocation), true
+		return
+	}
+	maps.DeleteFunc(r.heads, func(_ string, h head) bool {
+		// Its own heads have been compared, and a predecessor was replaced on purpose.
+		hasTakenOver := f.Successor.Cause.IsTakeover() && !h.Tentative && !meta.InLineage(own.system, h.cluster)
+		return !hasTakenOver && !own.missedRevocationOf(h)
+	})
+	f.missingRevocation = max(f.missingRevocation, own.missingRevocation(r.heads), own.missingAccessChange(r.heads))
+	if f.Successor.Cause != "" {
+		return
+	}
+	for _, h := range r.heads {
+		f.addIncarnation(own, backup.Position{Incarnation: h.Incarnation}) // Resuming passes it, which ends the finding.
+		f.Successor.Cause = succession.Canceled
+	}
+}
+
+// missedRevocationOf reports whether a cluster that was restored from this one has revoked access in its place (OUTDATED-8).
+// A drill differs only in that its original runs meanwhile.
+func (o ownHistory) missedRevocationOf(h head) bool {
+	restored, isSource := h.Restored[o.system.GetClusterId()]
+	if !isSource || h.Revoked == 0 || h.Incarnation <= o.system.GetIncarnation() {
+		return false
+	}
+	missed := func(revoked int64) bool { return o.wasStopped(max(restored, revoked-int64(minOutage)), revoked) }
+	return missed(h.Revoked) || slices.ContainsFunc(h.FirstRevoked, missed)
+}
+
+// wasStopped reports whether the cluster had no leader between two wall times. That is assumed after its last entry, because
+// examine confirms a finding with a new entry.
+func (o ownHistory) wasStopped(from, to int64) bool {
+	follows := func(t succession.Timeline) bool { return t.Previous < from && to < t.Time }
+	return o.Last.Time < from || slices.ContainsFunc(o.Timelines, follows)
+}

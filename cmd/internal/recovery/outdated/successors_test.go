@@ -1,0 +1,34 @@
+package outdated
+
+import (
+	"testing"
+	"time"
+
+	"github.com/pontoon-registry/pontoon/cmd/internal/recovery/succession"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+func TestOnlyARevocationDuringAnOutageShowsACanceledRestore(t *testing.T) {
+	const minute = int64(time.Minute)
+	own := ownHistory{system: &metav1.System{ClusterId: "own", Incarnation: 1}}
+	own.Timelines = []succession.Timeline{{Previous: 100 * minute, Moment: succession.Moment{Time: 200 * minute}}}
+	own.Last.Time = 300 * minute
+	for name, c := range map[string]struct {
+		source            string
+		restored, revoked int64
+		want              bool
+	}{
+		"canceled":                   {"own", 101, 102, true},
+		"restored before the switch": {"own", 50, 150, true},
+		"without a revocation":       {"own", 101, 0, false},
+		"a drill":                    {"own", 50, 60, false},
+		"a drill during a restart":   {"own", 50, 102, false},
+		"revoked after the return":   {"own", 150, 250, false},
+		"of another cluster":         {"other", 101, 102, false},
+	} {
+		h := head{Incarnation: 2, Revoked: c.revoked * minute, Restored: map[string]int64{c.source: c.restored * minute}}
+		if got := own.missedRevocationOf(h); got != c.want {
+			t.Errorf("%s: got %v", name, got)
+		}
+	}
+}
