@@ -33,7 +33,9 @@ type AdoptRequest struct {
 	// Continue even if the store contains no tags.
 	WithoutTags bool `protobuf:"varint,5,opt,name=without_tags,json=withoutTags,proto3" json:"without_tags,omitempty"`
 	// Import again the images that were imported earlier and then deleted from this registry.
-	Again         bool `protobuf:"varint,6,opt,name=again,proto3" json:"again,omitempty"`
+	Again bool `protobuf:"varint,6,opt,name=again,proto3" json:"again,omitempty"`
+	// Delete the tags that the old registry has deleted, even if clients may have switched to this registry.
+	DeleteTags    bool `protobuf:"varint,7,opt,name=delete_tags,json=deleteTags,proto3" json:"delete_tags,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -106,6 +108,13 @@ func (x *AdoptRequest) GetWithoutTags() bool {
 func (x *AdoptRequest) GetAgain() bool {
 	if x != nil {
 		return x.Again
+	}
+	return false
+}
+
+func (x *AdoptRequest) GetDeleteTags() bool {
+	if x != nil {
+		return x.DeleteTags
 	}
 	return false
 }
@@ -412,14 +421,16 @@ var File_pontoon_admin_v1_adopt_proto protoreflect.FileDescriptor
 
 const file_pontoon_admin_v1_adopt_proto_rawDesc = "" +
 	"\n" +
-	"\x1cpontoon/admin/v1/adopt.proto\x12\x10pontoon.admin.v1\"\xb2\x01\n" +
+	"\x1cpontoon/admin/v1/adopt.proto\x12\x10pontoon.admin.v1\"\xd3\x01\n" +
 	"\fAdoptRequest\x12\x14\n" +
 	"\x05store\x18\x01 \x01(\tR\x05store\x12\"\n" +
 	"\frepositories\x18\x02 \x01(\tR\frepositories\x12\x17\n" +
 	"\adry_run\x18\x03 \x01(\bR\x06dryRun\x12\x16\n" +
 	"\x06harbor\x18\x04 \x01(\tR\x06harbor\x12!\n" +
 	"\fwithout_tags\x18\x05 \x01(\bR\vwithoutTags\x12\x14\n" +
-	"\x05again\x18\x06 \x01(\bR\x05again\"\x95\x01\n" +
+	"\x05again\x18\x06 \x01(\bR\x05again\x12\x1f\n" +
+	"\vdelete_tags\x18\a \x01(\bR\n" +
+	"deleteTags\"\x95\x01\n" +
 	"\rAdoptResponse\x125\n" +
 	"\x06counts\x18\x01 \x01(\v2\x1d.pontoon.admin.v1.AdoptCountsR\x06counts\x121\n" +
 	"\x05notes\x18\x02 \x03(\v2\x1b.pontoon.admin.v1.AdoptNoteR\x05notes\x12\x1a\n" +

@@ -999,8 +999,11 @@ type VerifyMirrorResponse struct {
 	// The number of tags that exist only on the target.
 	Extra int64 `protobuf:"varint,5,opt,name=extra,proto3" json:"extra,omitempty"`
 	// The number of events that were pending at that log index.
-	EventsBehind  int64 `protobuf:"varint,6,opt,name=events_behind,json=eventsBehind,proto3" json:"events_behind,omitempty"`
-	Done          bool  `protobuf:"varint,7,opt,name=done,proto3" json:"done,omitempty"`
+	EventsBehind int64 `protobuf:"varint,6,opt,name=events_behind,json=eventsBehind,proto3" json:"events_behind,omitempty"`
+	Done         bool  `protobuf:"varint,7,opt,name=done,proto3" json:"done,omitempty"`
+	// The number of images that were pushed only by digest, and that the target lacks because they are not pinned. It is absent if such
+	// images were not checked: for a pull rule, a rule with tags, or with tags_only.
+	Untagged      *int64 `protobuf:"varint,8,opt,name=untagged,proto3,oneof" json:"untagged,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1084,12 +1087,19 @@ func (x *VerifyMirrorResponse) GetDone() bool {
 	return false
 }
 
+func (x *VerifyMirrorResponse) GetUntagged() int64 {
+	if x != nil && x.Untagged != nil {
+		return *x.Untagged
+	}
+	return 0
+}
+
 type MirrorDifference struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The repository's name in this cluster.
 	Repository string `protobuf:"bytes,1,opt,name=repository,proto3" json:"repository,omitempty"`
 	Tag        string `protobuf:"bytes,2,opt,name=tag,proto3" json:"tag,omitempty"`
-	// One of missing, differs, incomplete, extra or unknown.
+	// One of missing, differs, incomplete, extra, untagged or unknown.
 	Kind string `protobuf:"bytes,3,opt,name=kind,proto3" json:"kind,omitempty"`
 	// The digests in this cluster (here) and on the remote (there).
 	Here  string `protobuf:"bytes,4,opt,name=here,proto3" json:"here,omitempty"`
@@ -1259,7 +1269,7 @@ const file_pontoon_admin_v1_mirror_proto_rawDesc = "" +
 	"\tforgotten\x18\x02 \x01(\x05R\tforgotten\"F\n" +
 	"\x13VerifyMirrorRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1b\n" +
-	"\ttags_only\x18\x02 \x01(\bR\btagsOnly\"\xf3\x01\n" +
+	"\ttags_only\x18\x02 \x01(\bR\btagsOnly\"\xa1\x02\n" +
 	"\x14VerifyMirrorResponse\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12D\n" +
 	"\vdifferences\x18\x02 \x03(\v2\".pontoon.admin.v1.MirrorDifferenceR\vdifferences\x12\x12\n" +
@@ -1267,7 +1277,9 @@ const file_pontoon_admin_v1_mirror_proto_rawDesc = "" +
 	"\tdifferent\x18\x04 \x01(\x03R\tdifferent\x12\x14\n" +
 	"\x05extra\x18\x05 \x01(\x03R\x05extra\x12#\n" +
 	"\revents_behind\x18\x06 \x01(\x03R\feventsBehind\x12\x12\n" +
-	"\x04done\x18\a \x01(\bR\x04done\"\xb0\x01\n" +
+	"\x04done\x18\a \x01(\bR\x04done\x12\x1f\n" +
+	"\buntagged\x18\b \x01(\x03H\x00R\buntagged\x88\x01\x01B\v\n" +
+	"\t_untagged\"\xb0\x01\n" +
 	"\x10MirrorDifference\x12\x1e\n" +
 	"\n" +
 	"repository\x18\x01 \x01(\tR\n" +
@@ -1368,6 +1380,7 @@ func file_pontoon_admin_v1_mirror_proto_init() {
 	if File_pontoon_admin_v1_mirror_proto != nil {
 		return
 	}
+	file_pontoon_admin_v1_mirror_proto_msgTypes[14].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

@@ -282,8 +282,10 @@ func (x *ListProxiesResponse) GetProxies() []*Proxy {
 }
 
 type SetProxyRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Proxy         *Proxy                 `protobuf:"bytes,1,opt,name=proxy,proto3" json:"proxy,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Proxy *Proxy                 `protobuf:"bytes,1,opt,name=proxy,proto3" json:"proxy,omitempty"`
+	// Ends a project's control of the cache, and trusts the images that are already cached. Needs an admin of **.
+	TakeOver      bool `protobuf:"varint,2,opt,name=take_over,json=takeOver,proto3" json:"take_over,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -323,6 +325,13 @@ func (x *SetProxyRequest) GetProxy() *Proxy {
 		return x.Proxy
 	}
 	return nil
+}
+
+func (x *SetProxyRequest) GetTakeOver() bool {
+	if x != nil {
+		return x.TakeOver
+	}
+	return false
 }
 
 type SetProxyResponse struct {
@@ -756,9 +765,10 @@ const file_pontoon_admin_v1_proxy_proto_rawDesc = "" +
 	"\atrouble\x18\x0e \x01(\tR\atrouble\"\x14\n" +
 	"\x12ListProxiesRequest\"H\n" +
 	"\x13ListProxiesResponse\x121\n" +
-	"\aproxies\x18\x01 \x03(\v2\x17.pontoon.admin.v1.ProxyR\aproxies\"@\n" +
+	"\aproxies\x18\x01 \x03(\v2\x17.pontoon.admin.v1.ProxyR\aproxies\"]\n" +
 	"\x0fSetProxyRequest\x12-\n" +
-	"\x05proxy\x18\x01 \x01(\v2\x17.pontoon.admin.v1.ProxyR\x05proxy\".\n" +
+	"\x05proxy\x18\x01 \x01(\v2\x17.pontoon.admin.v1.ProxyR\x05proxy\x12\x1b\n" +
+	"\ttake_over\x18\x02 \x01(\bR\btakeOver\".\n" +
 	"\x10SetProxyResponse\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\"8\n" +
 	"\x12RemoveProxyRequest\x12\"\n" +

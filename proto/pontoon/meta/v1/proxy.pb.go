@@ -216,7 +216,9 @@ type SetProxy struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Proxy *Proxy                 `protobuf:"bytes,1,opt,name=proxy,proto3" json:"proxy,omitempty"`
 	// The index of Proxy.set that the caller read, or 0 to create a cache.
-	Revision      uint64 `protobuf:"varint,2,opt,name=revision,proto3" json:"revision,omitempty"`
+	Revision uint64 `protobuf:"varint,2,opt,name=revision,proto3" json:"revision,omitempty"`
+	// Ends a project's control of the cache, even if it has content. Since version 12.
+	TakeOver      bool `protobuf:"varint,3,opt,name=take_over,json=takeOver,proto3" json:"take_over,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -263,6 +265,13 @@ func (x *SetProxy) GetRevision() uint64 {
 		return x.Revision
 	}
 	return 0
+}
+
+func (x *SetProxy) GetTakeOver() bool {
+	if x != nil {
+		return x.TakeOver
+	}
+	return false
 }
 
 // RemoveProxy deletes a cache's configuration, and keeps the fetched content.
@@ -849,10 +858,11 @@ const file_pontoon_meta_v1_proxy_proto_rawDesc = "" +
 	"\amin_age\x18\v \x01(\x03R\x06minAge\x12*\n" +
 	"\x11keep_removed_tags\x18\f \x01(\bR\x0fkeepRemovedTags\"4\n" +
 	"\x0eProxyNamespace\x12\"\n" +
-	"\frepositories\x18\x01 \x01(\tR\frepositories\"T\n" +
+	"\frepositories\x18\x01 \x01(\tR\frepositories\"q\n" +
 	"\bSetProxy\x12,\n" +
 	"\x05proxy\x18\x01 \x01(\v2\x16.pontoon.meta.v1.ProxyR\x05proxy\x12\x1a\n" +
-	"\brevision\x18\x02 \x01(\x04R\brevision\"1\n" +
+	"\brevision\x18\x02 \x01(\x04R\brevision\x12\x1b\n" +
+	"\ttake_over\x18\x03 \x01(\bR\btakeOver\"1\n" +
 	"\vRemoveProxy\x12\"\n" +
 	"\frepositories\x18\x01 \x01(\tR\frepositories\"\x8b\x01\n" +
 	"\tFollowTag\x12\x1e\n" +
