@@ -10,7 +10,6 @@ import (
 
 	"github.com/pontoon-registry/pontoon/blobs"
 	"github.com/pontoon-registry/pontoon/meta"
-	"github.com/pontoon-registry/pontoon/meta/policy"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
@@ -29,6 +28,8 @@ type repository struct {
 	deleted meta.EarlierDeletions
 	// switched is true if the clients are known to use Pontoon instead of the old registry.
 	switched bool
+	// switchUnknown is true if an earlier release may have lost the evidence of a switch.
+	switchUnknown bool
 	// done holds the processed manifests. The value is nil if the manifest is in Pontoon or in the batch, and otherwise
 	// the reason why it was skipped.
 	done  map[meta.Digest]*skipError
@@ -91,17 +92,15 @@ func (r *repository) loadSeen(ctx context.Context) error {
 	return err
 }
 
-// detectSwitch sets r.switched if the store's migration has begun, or if the repository has a rule that pushes to the old Harbor.
+// detectSwitch sets r.switched if the store's migration has begun, or if the repository has had a rule that pushes to the old Harbor.
 func (r *repository) detectSwitch(v *meta.View) error {
 	stores, err := v.AdoptedStores()
 	r.switched = slices.ContainsFunc(stores, func(s meta.Adopted) bool { return s.Name == r.req.GetStore() && s.IsSettling })
 	if err != nil || r.switched || r.harbor == nil {
 		return err
 	}
-	rules, err := v.Mirrors().Using(r.req.GetHarbor())
-	r.switched = slices.ContainsFunc(rules, func(m *metav1.Mirror) bool {
-		return !m.GetRule().GetPull() && policy.Covers([]string{m.GetRule().GetRepositories()}, r.name)
-	})
+	found, complete, err := v.Seen(r.req.GetStore()).ReplicatedTo(r.req.GetHarbor(), r.name)
+	r.switched, r.switchUnknown = found, !complete
 	return err
 }
 

@@ -27,8 +27,20 @@ func TestPassDeletesNoTagsAfterTheSwitch(t *testing.T) {
 	s.do(`steer_mirror {name: "rollback" steering: STEERING_PAUSE}`)
 	s.pass(fromHarbor, "kept_tags: 1", "kept "+app+" v1|pontoon tag delete")
 	s.do(`remove_mirror {name: "rollback"}`)
+	s.pass(fromHarbor, "kept_tags: 1", "kept "+app+" v1|pontoon tag delete")
 	s.do(`decide_store {name: "old" verdict: STORE_VERDICT_SETTLE}`)
 	s.pass(fromHarbor, "kept_tags: 1", "kept "+app+" v1|pontoon tag delete")
+	s.pass(fromHarbor+" delete_tags: true", "deleted_tags: 1")
+}
+
+func TestPassDeletesNoTagsIfARuleMayHaveEndedBeforeTheUpgrade(t *testing.T) {
+	s := newFixtureBeforeUpgrade(t)
+	h, _ := s.switchFromHarbor()
+	h.change(func() { h.repositories[app][0].tags = nil })
+	for _, command := range []string{`remove_mirror {name: "rollback"}`, `raise_version {version: 12}`} {
+		s.do("%s", command)
+		s.pass(fromHarbor, "kept_tags: 1", "kept "+app+" v1|--delete-tags")
+	}
 }
 
 func TestPassWarnsThatPullsNeedTheUpgrade(t *testing.T) {

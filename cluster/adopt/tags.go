@@ -140,9 +140,9 @@ func (r *repository) planTags(ctx context.Context, changes []*change) error {
 					// its clients to Pontoon.
 					c.skip = skipf(noteKept, "the whole repository was deleted at the source, and its tags are kept here; "+
 						"to delete them, use pontoon repo delete")
-				case c.course == meta.TagDeleted && r.switched:
+				case c.course == meta.TagDeleted && (r.switched || r.switchUnknown) && !r.req.GetDeleteTags():
 					c.skip = skipf(noteKept, "it was deleted at the source, but clients may already pull it here; "+
-						"to delete it, run `pontoon tag delete %s:%s`", r.name, c.GetName())
+						"to delete it, run `pontoon tag delete %s:%s`, or add --delete-tags for all such tags", r.name, c.GetName())
 				}
 			}
 			return nil

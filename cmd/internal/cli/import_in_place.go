@@ -45,6 +45,8 @@ func newImportInPlace(a *app) *cobra.Command {
 	cmd.Flags().BoolVar(&req.WithoutTags, "without-tags", false, "continue even if the store contains no tags")
 	cmd.Flags().BoolVar(&req.Again, "reimport-deleted", false,
 		"also import content that was imported earlier and then deleted from this registry")
+	cmd.Flags().BoolVar(&req.DeleteTags, "delete-tags", false,
+		"delete the tags that the old registry has deleted, even if clients may already pull them here")
 	flagAlias(cmd, "again", "reimport-deleted")
 	return cmd
 }
