@@ -122,6 +122,21 @@ func (m Mirrors) OnceNamed(repository, tag string, d Digest) (bool, error) {
 	return slices.ContainsFunc(values, func(v Value) bool { return Digest(v.GetDigest()) == d }), err
 }
 
+// NeverTagged lists the digests of at most n images that have no pin, no index and no current or former tag, after the given digest.
+func (v *View) NeverTagged(repository, after string, n int) (digests []string, more bool, err error) {
+	prefix := nameKey(nil, rangeManifest, repository)
+	last, _ := ParseDigest(after) // empty for the first page
+	return list(&v.rows, prefix, afterDigest(prefix, last), n, func(rest, _ []byte) (string, bool) {
+		d, _ := cutDigest(rest)
+		if v.InUse(repository, d) || len(v.manifest(repository, d).GetSubject()) > 0 {
+			return "", false
+		}
+		pinned, _ := v.HasPin(repository, d) // errors are kept in rows.err
+		tags, _ := v.TagsEver(repository, d)
+		return d.String(), !pinned && len(tags) == 0 && v.evaluatorWith(nil, repository, 0).isImage(d)
+	})
+}
+
 // Halted returns nil if a mirror may run. It returns KIND_PRECONDITION while the mirror or the cluster is paused, and
 // KIND_DENIED while its creator lacks the permission to create it.
 func (m Mirrors) Halted(row *metav1.Mirror) error { return m.v.Access().checkMirrorRunnable(row) }

@@ -23,7 +23,9 @@ func (p *pair) isOutdatedImport(ctx context.Context, r route, tag string, from, 
 		}
 		if p.rule.GetEvents() && row.GetPushed().GetIndex() < p.local.row.GetCreated().GetIndex() {
 			outdated, err = isImported(v, r.local, tag, row)
-			return err
+			if outdated || err != nil {
+				return err
+			}
 		}
 		if r.remote != r.local {
 			return nil
@@ -37,15 +39,37 @@ func (p *pair) isOutdatedImport(ctx context.Context, r route, tag string, from, 
 	return outdated, err
 }
 
-// wasReplacedAtTarget reports whether the rule has replicated a tag's last write, and the target now has a value that the tag never had.
+// wasReplacedAtTarget reports whether the rule has replicated a tag's last write, so that the target's other value is later.
 func (p *pair) wasReplacedAtTarget(v *meta.View, repository, tag string, row *metav1.Tag, target meta.Digest) (bool, error) {
-	name := p.local.row.GetName()
-	cursor, err := v.Mirrors().Cursor(name)
-	if err != nil || !p.rule.GetEvents() || cursor.Index < row.GetPushed().GetIndex() || v.Mirrors().HasSetback(name, repository, tag) {
+	name, written := p.local.row.GetName(), row.GetPushed().GetIndex()
+	m, err := v.Mirrors().Named(name)
+	awaitsFirstRun := written < m.GetCreated().GetIndex() && m.GetProgress().GetLast() == nil
+	if err != nil || !p.rule.GetEvents() || awaitsFirstRun || v.Mirrors().HasSetback(name, repository, tag) {
 		return false, err
+	}
+	cursor, err := v.Mirrors().Cursor(name)
+	if err != nil || cursor.Index < written {
+		return false, err
+	}
+	if next, _, err := v.Events(cursor, 1); err != nil || (len(next) > 0 && next[0].Index == written) { // a push has several events
+		return false, err
+	}
+	if !isCatchingUp(m) {
+		return true, nil
 	}
 	known, err := v.Mirrors().OnceNamed(repository, tag, target)
 	return !known, err
+}
+
+// isCatchingUp reports whether a rule needs a run for writes that its cursor has passed.
+func isCatchingUp(m *metav1.Mirror) bool {
+	progress, asked := m.GetProgress(), m.GetAsked().GetIndex()
+	switch progress.GetRunning().GetReason() {
+	case metav1.RunReason_RUN_REASON_TRIMMED, metav1.RunReason_RUN_REASON_FAILURES, metav1.RunReason_RUN_REASON_RENAME:
+		return true
+	}
+	afterUpdate := asked == m.GetUpdated().GetIndex() && asked > progress.GetLast().GetAnswers()
+	return afterUpdate || progress.GetOwed() != 0
 }
 
 // isImported reports whether a tag was last written by an import in place, or by a copy whose original push time is not recorded.

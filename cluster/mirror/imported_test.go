@@ -104,3 +104,34 @@ func TestARunKeepsALatePushToHarbor(t *testing.T) {
 		}
 	})
 }
+
+func TestARunKeepsARevertInHarbor(t *testing.T) {
+	withMirrorRig(t, plainRegistry, func(w *mirrorRig) {
+		old := w.push("team/app:v1", "old")
+		w.do(`adopt_store {name: "old"}`)
+		tags := []string{"before", "after", "excluded"}
+		revert := func() {
+			for _, tag := range tags {
+				w.wantEqual(w.remote.AddImage("team/app", tag, []byte("old")).Digest, old.Digest)
+			}
+		}
+		for _, tag := range tags {
+			w.do(`adopt_content {store: "old" repository: "team/app" tags {name: %q now {digest: %q harbor: "far"}}}`,
+				tag, metatest.Digest(old.Digest).Bytes())
+		}
+		revert()
+		w.push("team/app:before", "first")
+		w.create("out", pushRule("**", "far:", exceptTags("excluded")))
+		waitForMirrors()
+		w.push("team/app:excluded", "second")
+		w.push("team/app:after", "third")
+		waitForMirrors()
+		w.update("out", exceptTags())
+		waitForMirrors()
+		w.wantVerified("out")
+
+		revert()
+		w.wantEqual(w.run("out").GetKept(), len(tags))
+		w.wantEqual(w.wantDifferent("out").GetDifferences()[0].GetNewer(), "")
+	})
+}

@@ -28,6 +28,7 @@ const (
 
 	kindMissing, kindDiffers, kindIncomplete, kindExtra, kindUnknown = "missing", "differs", "incomplete", "extra", "unknown"
 	newerHere, newerThere                                            = "here", "there"
+	kindUntagged                                                     = "untagged"
 )
 
 // verification is one comparison of the two sides.
@@ -67,6 +68,9 @@ func (m *Mirrors) Verify(
 		pair: newPair(localSide{m, row, &snapshot{v: v}}, client), tagsOnly: tagsOnly, send: send,
 		out: &adminv1.VerifyMirrorResponse{Index: v.Index(), EventsBehind: status.GetEventsBehind()},
 	}
+	if s.checksUntagged() {
+		s.out.Untagged = new(int64)
+	}
 	g, ctx := errgroup.WithContext(ctx)
 	progressCtx, stopProgress := context.WithCancel(ctx)
 	g.Go(func() (err error) {
@@ -102,6 +106,8 @@ func (s *verification) record(d *adminv1.MirrorDifference) error {
 	switch {
 	case d == nil:
 		s.out.Same++
+	case d.GetKind() == kindUntagged:
+		s.out.Untagged, s.out.Differences = new(s.out.GetUntagged()+1), append(s.out.Differences, d)
 	case d.GetKind() == kindExtra:
 		s.out.Extra, s.out.Differences = s.out.GetExtra()+1, append(s.out.Differences, d)
 	default:
@@ -174,6 +180,9 @@ func (s *verification) compareRepository(ctx context.Context, covered coverage, 
 	s.compared.Clear()
 	if err = s.compareTags(ctx, r, sourceTags, false); err == nil {
 		err = s.compareTags(ctx, r, sourceTags, true)
+	}
+	if err == nil && s.checksUntagged() {
+		err = s.compareUntagged(ctx, r)
 	}
 	for _, tag := range targetTags {
 		if _, both := slices.BinarySearch(sourceTags, tag); err == nil && !both && !isAttachment(tag) {
@@ -290,9 +299,15 @@ func (s *verification) newerSide(ctx context.Context, r route, tag string, local
 	case remoteValue.written != nil:
 		return newerThere, nil
 	}
+	mayBeReverted, err := s.isOutdatedImport(ctx, r, tag, localValue, remoteValue)
+	if err != nil {
+		return "", err
+	}
 	err = s.local.read(ctx, r.local, func(v *meta.View) error {
 		if had, err := v.Mirrors().OnceNamed(r.local, tag, remoteValue.digest); had || err != nil {
-			side = newerHere
+			if !mayBeReverted {
+				side = newerHere
+			}
 			return err
 		}
 		// A manifest that is unknown here was pushed after this state or from another source.

@@ -48,6 +48,10 @@ func newReplicationRun(a *app) *cobra.Command {
 			if n := m.GetLastRun().GetCount(); n.GetSame()+n.GetCopied()+n.GetKept()+n.GetFailed() == 0 {
 				verb.Warn(cmd.ErrOrStderr(), []string{"the rule matches no tag: check its patterns"})
 			}
+			if m.GetLastRun().GetCount().GetKept() > 0 && m.GetRule().GetOverwrite() != metav1.Overwrite_OVERWRITE_NEVER {
+				verb.Warn(cmd.ErrOrStderr(), []string{fmt.Sprintf("the target keeps tags that may be newer: see "+
+					"`pontoon replication verify %s`. To replace one, push it to the source again", args[0])})
+			}
 			if err != nil || m.GetFailed() == 0 {
 				return err
 			}

@@ -22,7 +22,7 @@ func newReplicationVerify(a *app) *cobra.Command {
 		Long: "Compare this cluster, at a single log index, with the remote: " +
 			"every source tag with its platforms, layers and signatures.\n" +
 			"Nothing is changed. The exit code is 1 if a tag is missing, different or incomplete, and 5 if the remote does not respond.\n" +
-			"Tags that exist only at the target are listed, but are not failures.",
+			"Tags that exist only at the target, and unpinned images that were pushed only by digest, are listed, but are not failures.",
 		Example: "  pontoon replication verify team/dr", Args: nameArg,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			req.Name = args[0]
@@ -39,6 +39,10 @@ func newReplicationVerify(a *app) *cobra.Command {
 			})
 			if err != nil {
 				return err
+			}
+			if n := all.GetUntagged(); n > 0 {
+				verb.Warn(cmd.ErrOrStderr(), []string{"the target lacks " + verb.Count(n, "untagged image") +
+					": to replicate an image that clients pull by digest, tag it, or run `pontoon pin create IMAGE --for 365d`"})
 			}
 			if err := a.show(all, func(w io.Writer) { a.writeMirrorDifferences(w, all) }); err != nil || all.GetDifferent() == 0 {
 				return err
@@ -73,6 +77,9 @@ func (a *app) writeMirrorDifferences(w io.Writer, r *adminv1.VerifyMirrorRespons
 		a.writeTable(w, "REPOSITORY\tTAG\tIS\tHERE\tTHERE\tNEWER\tWHY", rows)
 	}
 	verb.Say(w, "tags at index %d: %s", r.GetIndex(), formatMirrorComparison(r))
+	if r.Untagged == nil {
+		verb.Say(w, "images that were pushed only by digest were not checked, unless they are pinned and the rule selects all tags")
+	}
 	if r.GetEventsBehind() > 0 {
 		verb.Say(w, "%s had not been replicated yet", verb.Count(r.GetEventsBehind(), "event"))
 	}

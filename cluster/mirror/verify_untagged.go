@@ -1,0 +1,41 @@
+package mirror
+
+import (
+	"cmp"
+	"context"
+
+	"github.com/pontoon-registry/pontoon/meta"
+	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
+)
+
+// checksUntagged is false for a pull rule, because the registry API cannot list untagged images.
+func (s *verification) checksUntagged() bool {
+	return !s.tagsOnly && !s.rule.GetPull() && copiesPinned(s.rule)
+}
+
+// compareUntagged lists the images that were pushed only by digest, and that the target lacks. They are not failures, because a rule does
+// not copy them, and an abandoned push leaves such an image too.
+func (s *verification) compareUntagged(ctx context.Context, r route) error {
+	for digest, err := range s.local.names(ctx, r.local, (*meta.View).NeverTagged) {
+		if err != nil {
+			return err
+		}
+		var has tagValue
+		reason := "pushed only by digest, and not pinned"
+		err = s.retryRateLimited(ctx, func() (err error) {
+			has, err = s.target.lookup(ctx, r.to, digest)
+			return err
+		})
+		if err != nil {
+			reason = errorText(err)
+			err = cmp.Or(context.Cause(ctx), s.checkOutage(ctx, err))
+		}
+		if err == nil && has.digest == "" {
+			err = s.record(&adminv1.MirrorDifference{Repository: r.local, Tag: digest, Kind: kindUntagged, Here: digest, Reason: reason})
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,22 @@
+package mirror_test
+
+import (
+	"testing"
+	"time"
+
+	"github.com/pontoon-registry/pontoon/meta/metatest"
+)
+
+func TestVerifyListsImagesThatWerePushedByDigest(t *testing.T) {
+	withMirrorRig(t, plainRegistry, func(w *mirrorRig) {
+		w.push("team/app:v1", "overwritten")
+		w.push("team/app:v1", "tagged")
+		d := w.publish(w.image("untagged"), "team/other", "").Digest
+		w.create("out", pushRule("**", "far:"))
+		w.run("out")
+		w.wantEqual(w.wantVerified("out", "team/other "+d.String()+" untagged").GetUntagged(), 1)
+		w.do(`set_pin {repository: "team/other" digest: %+q name: "prod" ttl: %d}`, metatest.Digest(d).Bytes(), time.Hour)
+		w.run("out")
+		w.wantEqual(len(w.wantVerified("out").GetDifferences()), 0)
+	})
+}
