@@ -286,6 +286,12 @@ func (t proxies) set(c *metav1.SetProxy) (*metav1.Result, error) {
 	if p.GetKeepRemovedTags() {
 		subject += " keep-removed-tags"
 	}
+	if c.GetTakeOver() && t.tx.system.GetVersion() >= version12 {
+		if err := t.takeOver(p); err != nil {
+			return nil, err
+		}
+		subject += " take-over"
+	}
 	t.tx.event(&metav1.Event{Action: metav1.Action_ACTION_SET_PROXY, Repository: p.GetRepositories(), Subject: subject})
 	return nil, nil
 }

@@ -115,3 +115,25 @@ func TestAProjectAdminCannotStopThePullsOfTheOperatorsCache(t *testing.T) {
 	set(lead, "a/own/", "lib/**", false)
 	set(lead, "a/own/", "**", false)
 }
+
+func TestOnlyARegistryAdminTakesOverAFilledCache(t *testing.T) {
+	s := newStoryRunner(t)
+	s.accept("init version=12\nterm n=1\nremote name=a/own\nremote name=hub shared\nrule name=lead who=user:lead role=admin repos=a/**")
+	for _, prefix := range []string{"a/c", "a/c/nested", "a/c/deleted"} {
+		s.accept(`set_proxy as=user:lead {proxy {repositories: "%s/**" remote: "hub" allow: "**"}}`, prefix)
+		s.accept("put fetched repo=%s/app digest=@m", prefix)
+	}
+	s.accept("remove-proxy repos=a/c/deleted/**")
+	for _, c := range []struct {
+		as, remote string
+		ofProject  bool
+	}{{"as=user:lead ", "hub", true}, {"", "a/own", true}, {"", "hub", false}} {
+		got := s.runEntry([]string{fmt.Sprintf(`set_proxy %s{proxy {repositories: "a/c/**" remote: %q allow: "**"} revision: %d take_over: true}`,
+			c.as, c.remote, s.view().proxyAt("a/c/").GetSet().GetIndex())})
+		for repository, want := range map[string]bool{"a/c/app": c.ofProject, "a/c/deleted/app": c.ofProject, "a/c/nested/app": true} {
+			if s.view().inProjectProxy(repository) != want {
+				t.Errorf("%v: %s: expected %v for %s", c, got, want, repository)
+			}
+		}
+	}
+}

@@ -44,6 +44,21 @@ func (t proxies) recordControl(old, p *metav1.Proxy) error {
 	return nil
 }
 
+// takeOver ends a project's control of a stored proxy, including the images that deleted proxies have left in it.
+func (t proxies) takeOver(p *metav1.Proxy) error {
+	if !t.tx.rights.Allows(policy.Administer, policy.Everything) || usesProjectRemote(p) {
+		return Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_PROXY,
+			"cache %s: taking it over needs an admin of ** and a registry-wide remote", p.GetRepositories())
+	}
+	t.tx.scan(append(prefixKey(nil, rangeProjectProxy), proxyPrefix(p.GetRepositories())...), nil, func(k, _ []byte) bool {
+		if prefix, _ := cutName(k[1:]); t.tx.proxyOf(prefix).GetRepositories() == p.GetRepositories() {
+			t.tx.buf.del(k)
+		}
+		return true
+	})
+	return nil
+}
+
 // inProjectProxy reports whether a repository is cached from a source that its project controls, or did control.
 func (r *rows) inProjectProxy(repository string) bool {
 	if !r.hasPrefix(keysUnder(rangeProjectProxy, ProjectOf(repository))) {

@@ -84,7 +84,7 @@ func (s proxyService) SetProxy(ctx context.Context, req *adminv1.SetProxyRequest
 		KeepRemovedTags: p.GetKeepRemovedTags(),
 	}
 	result, err := s.proposeChange(ctx, row.GetRepositories(), &metav1.Command{
-		Kind: &metav1.Command_SetProxy{SetProxy: &metav1.SetProxy{Proxy: row, Revision: p.GetRevision()}},
+		Kind: &metav1.Command_SetProxy{SetProxy: &metav1.SetProxy{Proxy: row, Revision: p.GetRevision(), TakeOver: req.GetTakeOver()}},
 	})
 	return &adminv1.SetProxyResponse{Revision: result.GetIndex()}, err
 }

@@ -17,7 +17,7 @@ import (
 // proxyFlags holds the flags of `proxy create` and `proxy update`.
 type proxyFlags struct {
 	remote, upstream, tagTTL, maxStale, keep, size, minAge string
-	keepRemovedTags                                        bool
+	keepRemovedTags, takeOver                              bool
 	allow, namespaces                                      []string
 }
 
@@ -136,7 +136,7 @@ func (a *app) saveProxy(cmd *cobra.Command, flags *proxyFlags, entry *adminv1.Pr
 	if entry.GetMinAge().AsDuration() == 0 {
 		entry.MinAge = nil // the default, which every release supports
 	}
-	res, err := call(cmd.Context(), a, proxyService, proxyClient.SetProxy, &adminv1.SetProxyRequest{Proxy: entry})
+	res, err := call(cmd.Context(), a, proxyService, proxyClient.SetProxy, &adminv1.SetProxyRequest{Proxy: entry, TakeOver: flags.takeOver})
 	if err != nil {
 		return err
 	}

@@ -19,5 +19,7 @@ func newCacheUpdate(a *app) *cobra.Command {
 		},
 	}
 	flags.addTo(cmd)
+	cmd.Flags().BoolVar(&flags.takeOver, "take-over", false,
+		"end a project's control, so that only policies with 'pulls: deny' deny pulls, even of cached images; needs an admin of **")
 	return cmd
 }
