@@ -136,6 +136,12 @@ func (s verdictService) SetRevocation(ctx context.Context, req *adminv1.SetRevoc
 func (v callerView) warnOfIndexes(pattern string, platform meta.Digest) (warnings []string) {
 	const maxSearched = 100
 	repositories, _ := v.RepositoriesWith(platform, maxSearched) // the view keeps storage errors
+	if !strings.Contains(pattern, "*") {
+		repositories = []string{pattern}
+	} else if len(repositories) == maxSearched {
+		warnings = []string{"not all repositories were searched for indexes that list this image: " +
+			"revoke the indexes in `pontoon policy status --failing` too, or hosts with a local copy can still start the image"}
+	}
 	for _, repository := range repositories {
 		if !policy.Covers([]string{pattern}, repository) || !v.rights.Allows(policy.Pull, repository) {
 			continue

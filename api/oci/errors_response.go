@@ -57,8 +57,23 @@ func (c *call) writeError(err error) {
 	header.Set("Content-Type", "application/json; charset=utf-8")
 	header.Set("Content-Length", strconv.Itoa(len(body)))
 	c.sent = true
+	if w, ok := c.w.(reasonWriter); ok && c.needsReasonInStatus(st, err) && w.WriteHeadWithReason(st.status, items[0].Message) {
+		return
+	}
 	c.w.WriteHeader(st.status)
 	_, _ = c.w.Write(body) // a failed write means that the client has disconnected
+}
+
+// reasonWriter is an http.ResponseWriter that may be able to extend the status line.
+type reasonWriter interface {
+	WriteHeadWithReason(status int, reason string) bool
+}
+
+// needsReasonInStatus reports whether a policy has denied containerd's HEAD. That response has no body, and containerd shows only its
+// status line.
+func (c *call) needsReasonInStatus(st errorStatus, err error) bool {
+	return c.r.Method == http.MethodHead && st.status == http.StatusForbidden && meta.NounOf(err) == metav1.Noun_NOUN_VERDICT &&
+		strings.HasPrefix(c.r.UserAgent(), "containerd/")
 }
 
 func (c *call) setErrorHeaders(st errorStatus, err error) {
