@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"cmp"
 	"slices"
-	"sync"
 
 	"google.golang.org/protobuf/proto"
 
@@ -251,14 +250,16 @@ func (t reports) announceAdded() {
 		return
 	}
 	budget := MaxFindings
-	webhooks := sync.OnceValue(func() []*metav1.Webhook { return t.tx.webhooksUnder("") })
-	for _, image := range t.tx.added {
-		subscribes := func(w *metav1.Webhook) bool {
-			return slices.Contains(w.GetActions(), ContentAction(metav1.Action_ACTION_NEW_FINDINGS)) &&
-				policy.Covers([]string{w.GetRepositories()}, image.Repository)
+	subscribed := map[string]bool{}
+	hasSubscriber := func(repository string) bool {
+		if _, known := subscribed[repository]; !known {
+			subscribed[repository] = t.tx.hasWebhookFor(repository, ContentAction(metav1.Action_ACTION_NEW_FINDINGS))
 		}
+		return subscribed[repository]
+	}
+	for _, image := range t.tx.added {
 		for _, s := range t.tx.scanners() {
-			if len(t.tx.report(image.Digest, s.GetName()).GetCounts()) == 0 || !slices.ContainsFunc(webhooks(), subscribes) {
+			if len(t.tx.report(image.Digest, s.GetName()).GetCounts()) == 0 || !hasSubscriber(image.Repository) {
 				continue
 			}
 			found, _, _ := t.tx.findings(image.Digest, s.GetName(), nil, max(budget, maxFindingsListed)) // the error is kept in rows.err

@@ -1,6 +1,7 @@
 package meta
 
 import (
+	"bytes"
 	"cmp"
 	"slices"
 	"strings"
@@ -149,6 +150,23 @@ func (r *rows) updatableWebhook(rights policy.Rights, name string) (*metav1.Webh
 			"webhook %s: is defined in the configuration file: change notifications.endpoints on every node", name)
 	}
 	return w, err
+}
+
+// hasWebhookFor reports whether a webhook subscribes to an action in a repository. It runs during pushes, so it does not decode the
+// webhooks of other projects or actions.
+func (r *rows) hasWebhookFor(repository, action string) (found bool) {
+	project, _, _ := strings.Cut(repository, "/")
+	own, configured, wanted := keysUnder(rangeWebhook, project), []byte(ConfiguredWebhook), []byte(action)
+	r.scan(prefixKey(nil, rangeWebhook), nil, func(k, value []byte) bool {
+		mayCover := bytes.IndexByte(k, '/') < 0 || bytes.HasPrefix(k, own) || bytes.HasPrefix(k[1:], configured)
+		if mayCover && bytes.Contains(value, wanted) {
+			w := &metav1.Webhook{}
+			found = r.decode(k, value, w) && slices.Contains(w.GetActions(), action) &&
+				policy.Covers([]string{w.GetRepositories()}, repository)
+		}
+		return !found
+	})
+	return found
 }
 
 func (r *rows) webhooksUnder(prefix string) (all []*metav1.Webhook) {
