@@ -53,6 +53,10 @@ var upgradeChecks = []upgradeCheck{
 		"or that had other tags", "remove the tag patterns from a rule that must delete any untagged image"},
 	{version12, (*View).revokedImages, "fully revokes these images, which until then are replicated, and can be pulled by digest " +
 		"after their tags have moved", "sign them with a valid key, or delete them"},
+	{version12, (*View).pullsToDeny, "denies these pulls of revoked or noncompliant images that succeed now",
+		"move their clients to other images, and delete them"},
+	{version12, (*View).cachesWithRevocations, "denies revoked images by digest in these caches, under any tag and after their eviction",
+		"move all clients away from the images and keys in `pontoon signature revocation list`, and delete obsolete revocations"},
 	{version12, (*View).possiblyRevokedPlatforms, "cannot revoke these signed images, which may be platforms of a revoked, deleted index",
 		"revoke or delete such platforms, and tag the other images"},
 	{version12, (*View).cachesDenyingPushers, "applies 'pulls: deny' to all clients of these caches, even to those that may push",
