@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"maps"
 	"slices"
 	"time"
@@ -142,7 +143,8 @@ func (r *repository) planTags(ctx context.Context, changes []*change) error {
 						"to delete them, use pontoon repo delete")
 				case c.course == meta.TagDeleted && (r.switched || r.switchUnknown) && !r.req.GetDeleteTags():
 					c.skip = skipf(noteKept, "it was deleted at the source, but clients may already pull it here; "+
-						"to delete it, run `pontoon tag delete %s:%s`, or add --delete-tags for all such tags", r.name, c.GetName())
+						"to delete it, run `pontoon tag delete %s:%s`, or for all such tags %s",
+						r.name, c.GetName(), r.deleteTagsCommand())
 				}
 			}
 			return nil
@@ -160,6 +162,15 @@ func (r *repository) planTags(ctx context.Context, changes []*change) error {
 		}
 		return r.unsupportedStore("is now empty at the source: no tags are deleted")
 	})
+}
+
+// deleteTagsCommand returns the command that repeats the old registry's tag deletions in this repository.
+func (r *repository) deleteTagsCommand() string {
+	if r.harbor == nil {
+		return fmt.Sprintf("`pontoon import in-place %s --delete-tags --repositories %s`", r.req.GetStore(), r.name)
+	}
+	return fmt.Sprintf("`pontoon import in-place %s --harbor %s --delete-tags --repositories %s`",
+		r.req.GetStore(), r.req.GetHarbor(), r.name)
 }
 
 func (r *repository) adoptTag(ctx context.Context, c *change) error {

@@ -50,7 +50,7 @@ func newReplicationRun(a *app) *cobra.Command {
 			}
 			if m.GetLastRun().GetCount().GetKept() > 0 && m.GetRule().GetOverwrite() != metav1.Overwrite_OVERWRITE_NEVER {
 				verb.Warn(cmd.ErrOrStderr(), []string{fmt.Sprintf("the target keeps tags that may be newer: see "+
-					"`pontoon replication verify %s`. To replace one, push it to the source again", args[0])})
+					"`pontoon replication verify %s`. To replace one, delete it at the target, and run the rule again", args[0])})
 			}
 			if err != nil || m.GetFailed() == 0 {
 				return err

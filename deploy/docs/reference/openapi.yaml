@@ -4227,6 +4227,9 @@ components:
         again:
           type: boolean
           description: Import again the images that were imported earlier and then deleted from this registry.
+        deleteTags:
+          type: boolean
+          description: Delete the tags that the old registry has deleted, even if clients may have switched to this registry.
         dryRun:
           type: boolean
         harbor:
@@ -7771,7 +7774,7 @@ components:
           description: The digests in this cluster (here) and on the remote (there).
         kind:
           type: string
-          description: One of missing, differs, incomplete, extra or unknown.
+          description: One of missing, differs, incomplete, extra, untagged or unknown.
         newer:
           type: string
           description: 'The side with the newer value, if known: here or there.'
@@ -10904,6 +10907,9 @@ components:
       properties:
         proxy:
           $ref: '#/components/schemas/pontoon.admin.v1.Proxy'
+        takeOver:
+          type: boolean
+          description: Ends a project's control of the cache, and trusts the images that are already cached. Needs an admin of **.
     pontoon.admin.v1.SetProxyResponse:
       type: object
       properties:
@@ -11669,6 +11675,10 @@ components:
         same:
           type: string
           format: int64
+        untagged:
+          type: string
+          format: int64
+          description: 'The number of images that were pushed only by digest, and that the target lacks because they are not pinned. It is absent if such images were not checked: for a pull rule, a rule with tags, or with tags_only.'
     pontoon.admin.v1.VerifyProgress:
       type: object
       properties:
