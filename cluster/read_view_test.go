@@ -33,6 +33,36 @@ func TestAReadThatCannotFallBackWaitsForTheLeader(t *testing.T) {
 	})
 }
 
+// TestAReadByDigestDoesNotWaitForAnElection verifies that, without access rules, a follower falls back to its own state early.
+func TestAReadByDigestDoesNotWaitForAnElection(t *testing.T) {
+	t.Parallel()
+	simulated(t, func(t testing.TB) {
+		nodes, network := formWith(t, 3, &testMark{}, func(_ int, c *Config) { c.ReadsOffline = time.Hour }, func(*Node) {})
+		leader, followers := leaderOf(t, nodes)
+		readContent(t, followers[0])
+		network.isolate(leader.host.Addr().String())
+		network.isolate(followers[1].host.Addr().String()) // so that no election ends before the read
+		want := fallbackAfter + fallbackRounds*followers[0].ledger.RoundTime()
+		if stale, took := readContent(t, followers[0]); !stale || took > want {
+			t.Errorf("stale %t after %v, expected a stale read within %v", stale, took, want)
+		}
+	})
+}
+
+// readContent reads as a pull by digest does.
+func readContent(t testing.TB, n *testNode) (stale bool, took time.Duration) {
+	t.Helper()
+	began := time.Now()
+	err := n.View(t.Context(), meta.Read{Content: true}, func(v *meta.View) error {
+		stale = v.Stale()
+		return nil
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return stale, time.Since(began)
+}
+
 // TestOnlyIsolatedNodeFallsBackWithAccessRules verifies that, with access rules, an election does not cause reads with stale
 // permissions, and that an isolated node waits the full time only once.
 func TestOnlyIsolatedNodeFallsBackWithAccessRules(t *testing.T) {
@@ -44,21 +74,14 @@ func TestOnlyIsolatedNodeFallsBackWithAccessRules(t *testing.T) {
 		if _, err := leader.Propose(t.Context(), rules); err != nil {
 			t.Fatal(err)
 		}
-		read := func(n *testNode) (stale bool, took time.Duration) {
-			began := time.Now()
-			if err := n.View(t.Context(), meta.Read{Content: true}, func(v *meta.View) error { stale = v.Stale(); return nil }); err != nil {
-				t.Fatal(err)
-			}
-			return stale, time.Since(began)
-		}
-		read(leader)
-		read(followers[0])
+		readContent(t, leader)
+		readContent(t, followers[0])
 		network.isolate(leader.host.Addr().String())
-		if stale, took := read(followers[0]); stale && took < leader.Node.cfg.Hold {
+		if stale, took := readContent(t, followers[0]); stale && took < leader.Node.cfg.Hold {
 			t.Errorf("a follower fell back after %v of an election", took)
 		}
 		for _, wait := range []time.Duration{leader.Node.cfg.Hold, fallbackAfter + fallbackRounds*leader.ledger.RoundTime()} {
-			if stale, took := read(leader); !stale || took != wait {
+			if stale, took := readContent(t, leader); !stale || took != wait {
 				t.Errorf("the node that is cut off: stale %t after %v, expected after %v", stale, took, wait)
 			}
 		}

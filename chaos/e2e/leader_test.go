@@ -20,7 +20,8 @@ const writers = 32
 
 // TestLeaderKilledUnderWritersLosesNoAcknowledgedWrite repeatedly kills the leader while writers push tags through the
 // balancer and readers fetch a manifest by digest from every live node. No acknowledged write may be lost, and no read
-// may fail. It logs the longest pause in writes after each kill.
+// may fail. It logs the longest pause in writes after each kill. TestAReadByDigestDoesNotWaitForAnElection in package cluster
+// checks the duration of reads, in simulated time.
 func TestLeaderKilledUnderWritersLosesNoAcknowledgedWrite(t *testing.T) {
 	t.Parallel()
 	rounds := *kills
@@ -100,11 +101,6 @@ func TestLeaderKilledUnderWritersLosesNoAcknowledgedWrite(t *testing.T) {
 		t.Logf("%s: %d reads by digest, longest %v", r.node.Name, r.reads, r.longest.Round(time.Millisecond))
 		for _, failure := range r.failures {
 			t.Errorf("read by digest on the surviving node %s: %s", r.node.Name, failure)
-		}
-		// Without a leader, reads by digest fall back to local state after 250 ms. A read that waited for a leader would
-		// take as long as a write.
-		if r.longest > time.Second && r.longest > slices.Min(gaps)*9/10 {
-			t.Errorf("a read by digest on the surviving node %s took %v", r.node.Name, r.longest)
 		}
 	}
 	d.WaitConverged()
