@@ -125,10 +125,10 @@ func (p pins) checkTag(tag string) error {
 // reachable returns from and all manifests that can be reached from it through next. A result longer than maxWalk is
 // incomplete.
 func reachable(from []Digest, next func(Digest) []Digest) []Digest {
-	seen := map[Digest]bool{"": true}
+	seen := map[Digest]bool{}
 	for i := 0; i < len(from) && len(from) <= maxWalk; i++ {
 		for _, d := range next(from[i]) {
-			if !seen[d] {
+			if d != "" && !seen[d] {
 				seen[d], from = true, append(from, d)
 			}
 		}

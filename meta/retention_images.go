@@ -12,11 +12,6 @@ import (
 // keepNeededImages keeps the last tag of each image that a former tag or a platform's tag needs. Without that tag, no later run would
 // delete the image.
 func (r Retention) keepNeededImages(s *throttledScan, rules []*metav1.RetentionRule, tags []*retention.Tag) {
-	removed, keptImages := map[string]bool{}, map[string]bool{}
-	for _, t := range tags {
-		removed[t.Name] = t.Remove
-		keptImages[t.Image] = keptImages[t.Image] || !t.Remove
-	}
 	hasPolicies := r.v.HasVerdictRules(s.repository)
 	// A single rule without delete_replaced has decided already.
 	usesFormerTags := len(rules) > 1 || slices.ContainsFunc(rules, deletesReplaced) ||
@@ -24,6 +19,14 @@ func (r Retention) keepNeededImages(s *throttledScan, rules []*metav1.RetentionR
 	var hadOtherTags map[Digest]bool
 	if usesFormerTags && !r.once && !isCached(r.v.repository(s.repository)) {
 		hadOtherTags = s.imagesWithFormerTags()
+	}
+	if !hasPolicies {
+		tags = slices.DeleteFunc(slices.Clone(tags), func(t *retention.Tag) bool { return !hadOtherTags[Digest(t.Image)] })
+	}
+	removed, keptImages := map[string]bool{}, map[string]bool{}
+	for _, t := range tags {
+		removed[t.Name] = t.Remove
+		keptImages[t.Image] = keptImages[t.Image] || !t.Remove
 	}
 	for _, t := range tags {
 		if keptImages[t.Image] || !s.step() {

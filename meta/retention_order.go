@@ -45,13 +45,10 @@ func followLog(pushes []localPush) {
 
 // addTypes fills in the artifact type of each tag.
 func (s *throttledScan) addTypes(tags []*retention.Tag) {
-	types := make(map[string]string, len(tags))
-	for _, t := range tags {
-		types[t.Image] = ""
-	}
+	types := map[string]string{}
 	s.each(rangeManifest, func(key, value []byte) {
 		artifactType := string(s.r.artifactType(key, value))
-		if _, tagged := types[string(key)]; tagged && !IsImageType(artifactType) {
+		if artifactType != "" && !IsImageType(artifactType) {
 			types[string(key)] = artifactType
 		}
 	})

@@ -188,8 +188,10 @@ func (s *throttledScan) addPulls(tags []*retention.Tag, lost *metav1.Stamp) {
 	for i := 0; i < len(tags) && s.step(); i++ {
 		t, d := tags[i], Digest(tags[i].Image)
 		t.Pulled, t.PulledWall = lastPull(table, d, lost).times()
-		t.OwnPull, t.OwnPullWall = lastPull(ownPulls{table}, d, lost).times()
-		t.SharedPull = t.OwnPull != t.Pulled
+		if len(table.children(d)) > 0 {
+			t.OwnPull, t.OwnPullWall = lastPull(ownPulls{table}, d, lost).times()
+			t.SharedPull = t.OwnPull != t.Pulled
+		}
 	}
 }
 
