@@ -32,6 +32,8 @@ type Lifecycle struct {
 	// Rest returns a throttling function that a long job calls periodically, to leave CPU time for requests. That
 	// function fails once ctx is done.
 	Rest func(ctx context.Context) func() error
+	// RestInteractive replaces Rest for a read that a user waits for.
+	RestInteractive func(ctx context.Context) func() error
 	// RestAfter is the time for which a read that a user waits for runs at full speed. Default: 0.
 	RestAfter time.Duration
 	// CheckSchedule validates a retention schedule.
@@ -50,6 +52,9 @@ func (l Lifecycle) throttle(ctx context.Context) func() error {
 // throttleIfLong is like throttle, for a read that a user waits for. It starts to throttle after l.RestAfter.
 func (l Lifecycle) throttleIfLong(ctx context.Context) func() error {
 	began, throttle := time.Now(), l.throttle(ctx)
+	if l.RestInteractive != nil {
+		throttle = l.RestInteractive(ctx)
+	}
 	return func() error {
 		if time.Since(began) < l.RestAfter {
 			return context.Cause(ctx)

@@ -25,7 +25,12 @@ func (r *Rhythm) Rest(ctx context.Context) error {
 
 // Rest returns a throttle for a job of small steps that starts now; see [Rhythm.Rest]. It limits the job to a thirteenth
 // of a core, in bursts that are much shorter than a push.
-func Rest(ctx context.Context) func() error {
-	r := Rhythm{Stint: time.Millisecond / 2, Times: 12, Most: 15 * time.Millisecond, Begun: time.Now()}
+func Rest(ctx context.Context) func() error { return shortBursts(ctx, 12) }
+
+// RestInteractive is like Rest for a read that a user waits for. It allows a quarter of a core.
+func RestInteractive(ctx context.Context) func() error { return shortBursts(ctx, 3) }
+
+func shortBursts(ctx context.Context, times int) func() error {
+	r := Rhythm{Stint: time.Millisecond / 2, Times: times, Most: 15 * time.Millisecond, Begun: time.Now()}
 	return func() error { return r.Rest(ctx) }
 }

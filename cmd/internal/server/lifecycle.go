@@ -28,8 +28,9 @@ func (r *registry) openLifecycle(context.Context) error {
 // adminLifecycle returns the admin API's configuration for trash and retention.
 func adminLifecycle(c *config.Config) admin.Lifecycle {
 	return admin.Lifecycle{
-		Rest:      pace.Rest,
-		RestAfter: 250 * time.Millisecond,
+		Rest:            pace.Rest,
+		RestInteractive: pace.RestInteractive,
+		RestAfter:       250 * time.Millisecond,
 		CheckSchedule: func(text string) error {
 			_, err := schedule.Parse(text)
 			return err
