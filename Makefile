@@ -268,7 +268,7 @@ churn: install-test build ## add, remove, kill, copy and restore nodes under loa
 drill: install-test build ## test restores, garbage collection, a failover to a standby site and an emptied bucket under load; includes make mistakes
 	LONG=1 $(E2E) -timeout 2h ./chaos/soak/drill $(MISTAKES)
 
-mistakes: build $(if $(filter s3,$(STORE)),install-test) ## apply a batch of pairs of operator mistakes, and follow the printed advice (SEED; PAIRS=all, alone or store-full+exchanged,...; WITH=exchanged,...; STORE=s3)
+mistakes: build $(if $(filter s3,$(STORE)),install-test faults) ## apply a batch of pairs of operator mistakes, and follow the printed advice (SEED; PAIRS=all, alone or store-full+exchanged,...; WITH=exchanged,...; STORE=s3)
 	run=$$(.ci/marked mistakes chaos/soak/drill); $(SCRATCH) $(E2E) -timeout 2h ./chaos/soak/drill -run "$$run" $(MISTAKES)
 
 stores: install-test build ## repeat the end-to-end tests on each store of chaos/internal/stores (STORES=regexp selects rows)
