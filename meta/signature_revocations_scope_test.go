@@ -235,3 +235,26 @@ func TestAnIndexIsDeniedOnceAllItsPlatformsAreRevoked(t *testing.T) {
 	c.must(c.move(c.release("fix")))
 	c.pulls("", index, "denied")
 }
+
+func TestARestoreIntoAReusedNameWaitsForTheFormerTags(t *testing.T) {
+	c, settings := newAdmissionFixtureOfVersion(t, version11), DefaultSettings()
+	settings.SparseImages, settings.Trash = true, &metav1.Trash{Keep: 7 * units.Day}
+	c.must(c.openTerm(c.Context(), 2, settings))
+	image := c.image("release")
+	life := c.view().life(app)
+	c.must(c.put(app, image, "dev", "prod"))
+	c.must(c.text(`delete_repository {repository: %q limit: 1000}`, app))
+	c.image("next")
+	c.must(c.text(raiseTo12))
+	steps, err := c.view().History().RestoreInto(c.view().lastValues(life, "dev")[0], Point{}, 0)
+	c.must(err)
+	restore := &metav1.Command{Kind: &metav1.Command_RestoreContent{RestoreContent: steps[0]}}
+	if err := c.do(restore); KindOf(err) != metav1.Kind_KIND_CONFLICT {
+		t.Fatalf("got %v before the history was indexed, expected a conflict", err)
+	}
+	c.must(c.text(`tidy {}`))
+	c.must(c.do(restore))
+	if tags := c.view().restoredTags(app, image); len(tags) != 2 {
+		t.Errorf("got the former tags %q, expected dev and prod", tags)
+	}
+}
