@@ -199,7 +199,7 @@ type AdoptCounts struct {
 	UnchangedTags int64 `protobuf:"varint,9,opt,name=unchanged_tags,json=unchangedTags,proto3" json:"unchanged_tags,omitempty"`
 	// The number of tag history entries.
 	FormerValues int64 `protobuf:"varint,10,opt,name=former_values,json=formerValues,proto3" json:"former_values,omitempty"`
-	// The number of tags that were written in this registry and are therefore not overwritten.
+	// The number of tags that were neither overwritten nor deleted, because they were written or may be in use here.
 	KeptTags int64 `protobuf:"varint,11,opt,name=kept_tags,json=keptTags,proto3" json:"kept_tags,omitempty"`
 	// The failed_ fields count items that could not be imported.
 	FailedTags         int64 `protobuf:"varint,12,opt,name=failed_tags,json=failedTags,proto3" json:"failed_tags,omitempty"`

@@ -32,7 +32,7 @@ type SearchImagesRequest struct {
 	Search string `protobuf:"bytes,3,opt,name=search,proto3" json:"search,omitempty"`
 	// The lowest severity to consider.
 	Severity string `protobuf:"bytes,4,opt,name=severity,proto3" json:"severity,omitempty"`
-	// List the images whose last scan is missing or failed instead. It cannot be combined with search or severity.
+	// List the images whose last scan is missing, failed or outdated instead. It cannot be combined with search or severity.
 	Unscanned bool   `protobuf:"varint,5,opt,name=unscanned,proto3" json:"unscanned,omitempty"`
 	PageSize  int32  `protobuf:"varint,6,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
 	PageToken string `protobuf:"bytes,7,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
