@@ -14,18 +14,24 @@ import (
 // IssuerSetting starts the name of a security setting that holds the URL of an issuer for workloads. The issuer's name follows.
 const IssuerSetting = "the issuer of auth.oidc."
 
-// PerSite follows the name of an issuer of which each site has its own, such as a Kubernetes cluster. The records of such an issuer
-// apply only until a restore or failover.
+// PerSite follows the name of an issuer of which each site has its own, such as a Kubernetes cluster. IssuerURL then ignores
+// the records from before a restore or failover. Each URL is recorded for both forms of the name, because a profile can change.
 const PerSite = " (per site)"
 
-// issuerRecord says that an issuer has a URL after a policy revision. name is a result of issuerAtSite.
+// issuerRecord says that an issuer has a URL after a policy revision. name is a result of issuerInEpoch.
 type issuerRecord struct {
 	name, url string
 	revision  uint64
 }
 
-func (a Access) issuerAtSite(name string) string {
-	return strings.Replace(name, PerSite, " "+a.system.GetEpoch(), 1)
+// names returns the issuer's name with and without the epoch.
+func (r issuerRecord) names() []string {
+	issuer, _, _ := strings.Cut(r.name, " ")
+	return []string{r.name, issuer}
+}
+
+func (a Access) issuerInEpoch(name string) string {
+	return strings.TrimSuffix(name, PerSite) + " " + a.system.GetEpoch()
 }
 
 // issuerKey returns the prefix of an issuer's records. Each adds a policy revision, and holds a NamedSetting.
@@ -34,10 +40,13 @@ func issuerKey(name string) []byte { return addName(nameKey(nil, rangeExternalID
 // IssuerURL returns the URL that an issuer had when a policy revision was applied, or "" if none is recorded. It leaves a store error
 // to View.Err.
 func (a Access) IssuerURL(name string, revision uint64) string {
-	if a.system.GetVersion() < version12 {
-		return a.markedIssuerURL(a.issuerAtSite(name), revision)
+	if strings.HasSuffix(name, PerSite) {
+		name = a.issuerInEpoch(name)
 	}
-	return a.recordedIssuerURL(a.issuerAtSite(name), revision)
+	if a.system.GetVersion() < version12 {
+		return a.markedIssuerURL(name, revision)
+	}
+	return a.recordedIssuerURL(name, revision)
 }
 
 func (a Access) recordedIssuerURL(name string, revision uint64) string {
@@ -55,17 +64,19 @@ func (t cluster) recordIssuers(settings *metav1.Settings) {
 		if !isIssuer || t.tx.system.GetVersion() < version12 {
 			continue
 		}
-		t.recordIssuer(issuerRecord{t.tx.access().issuerAtSite(name), s.GetValue(), t.tx.rules.Policy().GetRevision()})
+		t.recordIssuer(issuerRecord{t.tx.access().issuerInEpoch(name), s.GetValue(), t.tx.rules.Policy().GetRevision()})
 	}
 }
 
 // recordIssuer stores a changed URL. An issuer's first URL also applies to all earlier revisions.
 func (t cluster) recordIssuer(r issuerRecord) {
-	row := &metav1.NamedSetting{Name: IssuerSetting + r.name, Value: r.url}
-	switch last := t.tx.access().recordedIssuerURL(r.name, math.MaxUint64); {
-	case last == "":
-		t.tx.put(binary.BigEndian.AppendUint64(issuerKey(r.name), 0), row)
-	case last != r.url:
-		t.tx.put(binary.BigEndian.AppendUint64(issuerKey(r.name), r.revision), row)
+	for _, name := range r.names() {
+		row := &metav1.NamedSetting{Name: IssuerSetting + name, Value: r.url}
+		switch last := t.tx.access().recordedIssuerURL(name, math.MaxUint64); {
+		case last == "":
+			t.tx.put(binary.BigEndian.AppendUint64(issuerKey(name), 0), row)
+		case last != r.url:
+			t.tx.put(binary.BigEndian.AppendUint64(issuerKey(name), r.revision), row)
+		}
 	}
 }

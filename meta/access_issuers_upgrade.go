@@ -3,6 +3,7 @@ package meta
 import (
 	"fmt"
 	"math"
+	"slices"
 
 	"github.com/pontoon-registry/pontoon/meta/policy"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
@@ -30,7 +31,7 @@ func (a Access) issuerMarkers() (markers []issuerRecord) {
 func (a Access) markedIssuerURL(name string, revision uint64) (url string) {
 	for _, m := range a.issuerMarkers() {
 		applies := url == "" || m.revision < revision
-		if m.name == name && applies {
+		if slices.Contains(m.names(), name) && applies {
 			url = m.url
 		}
 	}
@@ -40,11 +41,12 @@ func (a Access) markedIssuerURL(name string, revision uint64) (url string) {
 // IssuerMarker returns the marker that records the URL of an issuer below version 12. It returns nil if none is needed, or if another
 // marker would displace the first. It leaves a store error to View.Err.
 func (a Access) IssuerMarker(name, url string) *metav1.NotePassword {
+	name = a.issuerInEpoch(name)
 	count := len(a.issuerMarkers())
-	if a.system.GetVersion() >= version12 || a.IssuerURL(name, math.MaxUint64) == url || count >= maxPasswordLines {
+	if a.system.GetVersion() >= version12 || a.markedIssuerURL(name, math.MaxUint64) == url || count >= maxPasswordLines {
 		return nil
 	}
-	id := fmt.Sprintf(issuerMarkerFormat, count, a.issuerAtSite(name), a.rules.Policy().GetRevision(), url)
+	id := fmt.Sprintf(issuerMarkerFormat, count, name, a.rules.Policy().GetRevision(), url)
 	return &metav1.NotePassword{Subject: issuerMarkerSubject, Id: id}
 }
 

@@ -62,3 +62,18 @@ func TestKubernetesIssuerMayDifferOnlyAtAnotherSite(t *testing.T) {
 		d.wantPull(as("ci", idToken("app:main", nil)), "yes")
 	})
 }
+
+func TestProfileChangeDoesNotHideAnIssuerChange(t *testing.T) {
+	for before, after := range map[string]string{"ci": "ci (per site)", "ci (per site)": "ci"} {
+		withProviders(t, func(d *testNode, _ *ledger, _ *fakeProviders) {
+			l := newLedgerAtVersion11(d.t)
+			d.cfg.Ledger = l
+			l.do(trustApp)
+			d.runWithIssuer(before, "https://one.test")
+			d.runWithIssuer(after, "https://two.test")
+			d.wantPull(as("ci", idToken("app:main", nil)), "another URL")
+			l.do("raise_version {version: 12}")
+			d.wantPull(as("ci", idToken("app:main", nil)), "another URL")
+		})
+	}
+}

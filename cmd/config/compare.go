@@ -2,6 +2,7 @@ package config
 
 import (
 	"cmp"
+	"crypto/sha256"
 	"fmt"
 	"maps"
 	"slices"
@@ -101,9 +102,10 @@ func (s *sections) withoutFiles() (entries []map[string]any) {
 // Security returns the Shared settings that a standby compares with its primary site, and the IssuerURLs, sorted by name.
 func (l *Loaded) Security() (out []*metav1.NamedSetting) {
 	shared, urls := l.Shared(), l.IssuerURLs()
-	for name, url := range urls {
-		if path, perSite := strings.CutSuffix(join(oidcPath, name), meta.PerSite); perSite {
-			shared[path] = strings.Replace(shared[path], " issuer:"+url, "", 1)
+	for _, e := range l.Auth.OIDC {
+		if urls[e.Name+meta.PerSite] != "" {
+			path := join(oidcPath, e.Name)
+			shared[path] = strings.Replace(shared[path], " issuer:"+e.Settled().Issuer, "", 1)
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(shared)) {
@@ -117,11 +119,21 @@ func (l *Loaded) Security() (out []*metav1.NamedSetting) {
 	return out
 }
 
-// IssuerURLs returns the URLs of the issuers for workloads, by name. meta.PerSite follows the names of Kubernetes clusters.
+// shortenURL replaces the end of a long URL with a digest, because an upgrade records the URL in an ID of at most 255 bytes.
+func shortenURL(url string) string {
+	trimmed := strings.TrimRight(url, "/")
+	if len(trimmed) <= 100 {
+		return url
+	}
+	return fmt.Sprintf("%.64s...%.16x", trimmed, sha256.Sum256([]byte(trimmed)))
+}
+
+// IssuerURLs returns the shortened URLs of the issuers for workloads, by name. meta.PerSite follows the names of Kubernetes clusters.
 func (c *Config) IssuerURLs() map[string]string {
 	urls := map[string]string{}
 	for _, e := range c.Auth.OIDC {
-		switch url := e.Settled().Issuer; {
+		e = e.Settled()
+		switch url := shortenURL(e.Issuer); {
 		case url == "" || e.People != nil:
 		case e.Profile == "kubernetes":
 			urls[e.Name+meta.PerSite] = url

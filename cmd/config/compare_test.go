@@ -57,3 +57,13 @@ func TestKubernetesIssuerIsOnlyASettingOfItsSite(t *testing.T) {
 		t.Errorf("these settings have the URL: %q", names)
 	}
 }
+
+func TestIssuerURLsDetectKubernetesAndShortenLongURLs(t *testing.T) {
+	urlOf := func(end string) string {
+		issuer := "https://oidc.eks.eu-west-1.amazonaws.com/id/" + strings.Repeat("a", 250) + end
+		return mustParse(t, "version: 0.1\nauth: {oidc: [{name: k, audience: reg, issuer: '"+issuer+"'}]}\n").IssuerURLs()["k (per site)"]
+	}
+	if got := urlOf("1"); len(got) > 100 || got == urlOf("2") || got != urlOf("1/") {
+		t.Errorf("got %q, %q for another URL, and %q with a slash", got, urlOf("2"), urlOf("1/"))
+	}
+}
