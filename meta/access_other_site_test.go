@@ -28,3 +28,16 @@ func TestNewEpochEndsOnlyTheIssuersOfASiteAndKeepsRemovals(t *testing.T) {
 		}
 	}
 }
+
+func TestDeletionFreesARemovedNameAfterARestore(t *testing.T) {
+	s := newDirectoryStory(t)
+	s.accept(`note_password {subject: "user:zoe" id: "line" removed: true}`)
+	s.state = (&world{t: t, simStore: &simStore{}, cluster: "restored", epoch: "restored"}).restoredFrom(exported(t, s.state))
+	s.index, s.clock = s.view().Index(), s.view().ClusterTime()
+	s.accept(`remove_roles {subject: "user:zoe"}`)
+	for line, want := range map[string]bool{"line": true, "namesake": false} {
+		if got := s.view().Access().RejectsLine("user:zoe", "n1", line); got != want {
+			t.Errorf("%s: got %t for the rejection", line, got)
+		}
+	}
+}

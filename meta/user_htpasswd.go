@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 
+	"google.golang.org/protobuf/proto"
+
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
@@ -19,11 +21,15 @@ const UnknownLine = "unknown"
 // FileUnset follows the line in a removal if the node has no htpasswd file any more. That does not show that the user has left.
 const FileUnset = "-unset"
 
+// userDeleted is the source of a removal whose user was deleted or moved afterwards.
+const userDeleted = "deleted"
+
 const htpasswdRecords, removedLines = "htpasswd file", "removed line"
 
 // lastRemovalKey returns the key of a Secret with the last removed line of a name, the nodes that recorded it, and the epoch as its
-// description. Its source is FileUnset or empty. The row outlasts the deletion of the user, because old copies of the file do.
+// description. Its source is FileUnset, userDeleted or empty. The row outlasts the user, because old copies of the file do.
 // The lines that the other nodes had at that time follow the removed line, separated by spaces, because salts can differ.
+// They may also belong to a namesake, so they do not end the removal.
 func lastRemovalKey(subject string) []byte {
 	return addName(nameKey(nil, rangeExternalID, "last removal"), subject)
 }
@@ -87,11 +93,15 @@ func (a Access) LastRemovedLine(subject string) string {
 	return cmp.Or(a.RemovedLine(subject), cmp.Or(a.linesOfLastRemoval(subject)...))
 }
 
-func (a Access) linesOfLastRemoval(subject string) []string {
-	return strings.Fields(lookup[metav1.Secret](a.r, lastRemovalKey(subject)).GetRemovedLine())
+func (a Access) lastRemoval(subject string) *metav1.Secret {
+	return lookup[metav1.Secret](a.r, lastRemovalKey(subject))
 }
 
-// IsRemovedLine reports whether a line is the LastRemovedLine, or another node's line of the same user.
+func (a Access) linesOfLastRemoval(subject string) []string {
+	return strings.Fields(a.lastRemoval(subject).GetRemovedLine())
+}
+
+// IsRemovedLine reports whether a line is the LastRemovedLine, or the line that another node had at the removal.
 func (a Access) IsRemovedLine(subject, line string) bool {
 	return line == a.LastRemovedLine(subject) || slices.Contains(a.linesOfLastRemoval(subject), line)
 }
@@ -117,7 +127,7 @@ func (a Access) ReservedHtpasswdNames() (subjects []string) {
 // UnsetLine returns the LastRemovedLine of a user who was in the file until it was removed from the configuration, and has not been
 // imported, moved or deleted since. Otherwise it returns "". It leaves a store error to View.Err.
 func (a Access) UnsetLine(subject string) string {
-	wasUnset := lookup[metav1.Secret](a.r, lastRemovalKey(subject)).GetSource() == FileUnset
+	wasUnset := a.lastRemoval(subject).GetSource() == FileUnset
 	if !wasUnset || a.IgnoresHtpasswd(subject) || len(a.htpasswdLines(subject)) == 0 || a.hasHtpasswdLine(subject) {
 		return ""
 	}
@@ -150,16 +160,19 @@ func (a Access) RejectsLine(subject, node, line string) bool {
 	if a.Account(subject) != nil {
 		return !a.hasHtpasswdLine(subject) && !a.usedBeforeUpgrade(subject, line)
 	}
-	last, own := lookup[metav1.Secret](a.r, lastRemovalKey(subject)), a.HtpasswdLine(subject, node)
+	last, own := a.lastRemoval(subject), a.HtpasswdLine(subject, node)
 	isOtherSite := node == "" || last.GetDescription() != a.system.GetEpoch()
 	if a.IsRemovedLine(subject, line) { // A new node or another site may have an old copy of the file.
 		knowsUser := slices.Contains(last.GetNodes(), node) || a.r.has(addName(htpasswdUserKey(subject), node))
-		return !knowsUser || isOtherSite
+		hasSuccessor := last.GetSource() == userDeleted && a.hasHtpasswdLine(subject)
+		if !knowsUser || isOtherSite || hasSuccessor {
+			return true
+		}
 	}
 	if last != nil && isOtherSite && own == "" && !slices.Contains(a.recordedLines(subject), line) {
 		return true
 	}
-	return line != own && a.RejectsNewLines(subject)
+	return line != own && line != a.LastRemovedLine(subject) && a.RejectsNewLines(subject)
 }
 
 // RejectsNewLines reports whether a name is reserved for a removed line or a renamed user. It leaves a store error to View.Err.
@@ -198,8 +211,9 @@ func (t accounts) noteHtpasswdUser(c *metav1.NotePassword) {
 	key, access := addName(htpasswdUserKey(subject), node), t.tx.access()
 	row := &metav1.SecretName{Subject: subject, Id: line}
 	isRepeated := access.IsRemovedLine(subject, line)
+	repeatsRemoval := isRepeated && c.GetRemoved()
 	switch {
-	case !isRepeated && access.HtpasswdLine(subject, node) == "" && access.RejectsLine(subject, node, line):
+	case !repeatsRemoval && access.HtpasswdLine(subject, node) == "" && access.RejectsLine(subject, node, line):
 		return // a rejected line must not replace the records of the name's user
 	case c.GetRemoved():
 		row.Id = ""
@@ -209,8 +223,12 @@ func (t accounts) noteHtpasswdUser(c *metav1.NotePassword) {
 			lines = append([]string{line}, slices.DeleteFunc(access.recordedLines(subject), isOfEarlierUser)...)
 		}
 		removal := &metav1.Secret{RemovedLine: strings.Join(slices.Compact(lines), " "), Nodes: []string{node}}
+		source := access.lastRemoval(subject).GetSource()
+		if isRepeated && source == userDeleted && access.HtpasswdLine(subject, node) == "" {
+			return // an old copy of the file was corrected
+		}
 		if unset && (isRepeated || access.RemovedLine(subject) != "") {
-			removal.Source = lookup[metav1.Secret](access.r, lastRemovalKey(subject)).GetSource()
+			removal.Source = source
 		} else if unset && line != UnknownLine {
 			removal.Source = FileUnset
 		}
@@ -244,20 +262,43 @@ func (t accounts) suspendLine(subject string, removal *metav1.Secret, index uint
 
 // resumeLine lets any line of a name have the roles and personal tokens that are tied to a line.
 func (t accounts) resumeLine(subject, line string) {
-	access, lines := t.tx.access(), []string{line}
-	if last := access.linesOfLastRemoval(subject); slices.Contains(last, line) {
-		lines = last
-	}
-	if slices.Contains(lines, access.LastRemovedLine(subject)) {
+	access := t.tx.access()
+	if line == access.LastRemovedLine(subject) {
 		t.releaseRemovedLine(subject)
 		t.tx.del(lastRemovalKey(subject))
+	} else if access.IsRemovedLine(subject, line) { // the line belongs to the name's next user
+		last := proto.CloneOf(access.lastRemoval(subject))
+		last.RemovedLine = strings.ReplaceAll(last.GetRemovedLine(), " "+line, "")
+		t.tx.put(lastRemovalKey(subject), last)
 	}
 	for _, s := range t.secretsOf(subject) {
-		if slices.Contains(lines, s.GetRemovedLine()) {
+		if s.GetRemovedLine() == line {
 			s.RemovedLine, s.Nodes = "", nil
 			t.tx.put(secretKey(nil, subject, s.ID), s.Secret)
 		}
 	}
+}
+
+// confirmLine is like resumeLine, but the lines of a deleted user stay removed.
+func (t accounts) confirmLine(subject, line string) {
+	if t.tx.access().lastRemoval(subject).GetSource() == userDeleted {
+		t.freeRemovedName(subject)
+	} else {
+		t.resumeLine(subject, line)
+	}
+}
+
+// freeRemovedName lets this site accept new lines for the name of a deleted user.
+func (t accounts) freeRemovedName(subject string) {
+	last, epoch := proto.CloneOf(t.tx.access().lastRemoval(subject)), t.tx.system.GetEpoch()
+	if last == nil {
+		return
+	}
+	if last.GetDescription() != epoch {
+		last.Nodes = nil
+	}
+	last.Source, last.Description = userDeleted, epoch
+	t.tx.put(lastRemovalKey(subject), last)
 }
 
 // releaseRemovedLine lets any line of a name have its roles.
@@ -270,6 +311,7 @@ func (t accounts) releaseRemovedLine(subject string) {
 // forgetHtpasswdUser deletes the records of a user.
 func (t accounts) forgetHtpasswdUser(subject string) {
 	t.releaseRemovedLine(subject)
+	t.freeRemovedName(subject)
 	t.deleteHtpasswdRecords(subject, func(string) bool { return true })
 }
 

@@ -229,7 +229,7 @@ func (t accounts) confirmAccounts(c *metav1.ConfirmAccounts) (*metav1.Result, er
 	for _, note := range c.GetAccounts() {
 		line := t.tx.access().LastRemovedLine(note.GetSubject())
 		if policy.KindLogin+note.GetAccount().GetSource() == policy.Htpasswd && line != "" {
-			t.resumeLine(note.GetSubject(), line)
+			t.confirmLine(note.GetSubject(), line)
 		} else if err := t.confirmAccount(note); err != nil {
 			return nil, err
 		}

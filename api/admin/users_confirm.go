@@ -135,7 +135,7 @@ func (a accounts) selectConfirmations(req *adminv1.ConfirmUsersRequest) (all []*
 		isOIDC := c.old.GetSource() != policy.SourceLDAP
 		switch {
 		case c.old == nil && a.state.LastRemovedLine(subject) != "":
-			c.Outcome, c.Detail = outcomeChanged, "any htpasswd line with this name gets the roles and tokens of the removed user"
+			c.Outcome, c.Detail = outcomeChanged, "any htpasswd line with this name gets its roles and tokens, except a deleted user's"
 			c.note = &metav1.NoteAccount{Subject: subject, Account: &metav1.Account{Source: sourceHtpasswd}}
 		case c.old == nil:
 			c.Outcome, c.Detail = outcomeSkipped, "is not a user from LDAP or OIDC"

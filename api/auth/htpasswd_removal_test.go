@@ -14,8 +14,8 @@ func TestTokensResumeIfTheNodesHadDifferentSalts(t *testing.T) {
 			l := newLedger(t, "put_node {node {id: 'n1'}}", "put_node {node {id: 'n2'}}")
 			joinAndLeave := func() (secret, line string) {
 				secret, line = l.issue("user:ann", ""), entry(t, "ann", "ann")
-				l.restart(t, "n1", entry(t, "ann", "ann"))
-				l.restart(t, "n2", line)
+				l.restart(t, "n1", line)
+				l.restart(t, "n2", entry(t, "ann", "ann"))
 				l.restart(t, "n1", "")
 				l.restart(t, "n2", "")
 				return secret, line
@@ -106,5 +106,39 @@ func TestNamesakeBeforeFinalizationIsReportedAndThenRejected(t *testing.T) {
 		d.wantPull(as("ann", "namesake"), "former user")
 		l.do(confirmAnn)
 		d.wantPull(as("ann", "namesake"), "yes")
+	})
+}
+
+func TestLineOfAnotherNodeDoesNotEndARemoval(t *testing.T) {
+	for _, decision := range []string{confirmAnn, "remove_roles {subject: 'user:ann'}"} {
+		synctest.Test(t, func(t *testing.T) {
+			l, namesake := newLedger(t, "put_node {node {id: 'n1'}}", "put_node {node {id: 'n2'}}"), entry(t, "ann", "namesake")
+			l.do("apply_policy {sections: 'rules' policy {rules {name: 'r' who: ['user:ann', 'login:htpasswd'] role: 'admin' repositories: '**'}}}")
+			token := as("ann", l.issue("user:ann", ""))
+			l.restart(t, "n1", entry(t, "ann", "ann"))
+			l.restart(t, "n2", namesake)
+			l.restart(t, "n1", "")
+			d := l.restart(t, "n1", namesake)
+			d.wantPull(as("ann", "namesake"), "former user")
+			d.wantPull(token, "suspended")
+			l.do(decision)
+			for _, node := range []string{"n1", "n2"} {
+				l.restart(t, node, namesake).wantPull(as("ann", "namesake"), "yes")
+			}
+		})
+	}
+}
+
+func TestConfirmationDoesNotRestoreTheLineOfADeletedUser(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l, leaver := newLedger(t), entry(t, "ann", "ann")
+		l.restart(t, "n1", leaver)
+		l.restart(t, "n1", "")
+		l.do("remove_roles {subject: 'user:ann'}")
+		l.restart(t, "n1", entry(t, "ann", "namesake"))
+		l.do(confirmAnn)
+		for _, node := range []string{"n2", "n1"} {
+			l.restart(t, node, leaver).wantPull(as("ann", "ann"), "former user")
+		}
 	})
 }

@@ -122,8 +122,9 @@ func (a *Authenticator) memberID() string {
 
 // The advice for a name that is reserved for a former user, a renamed user, or a user of a former htpasswd file.
 const (
-	reservedAdvice = "run `pontoon user delete NAME --remove-roles` if the line is for another person, " +
-		"and `pontoon user confirm NAME` if it is for the same person or is still ignored"
+	reservedAdvice = "run `pontoon user confirm NAME` if the name's roles are meant for this person, " +
+		"and `pontoon user delete NAME --remove-roles` if they are not; the old line of a deleted user needs a new password, " +
+		"and a standby needs a copy of the primary site's file instead"
 	renamedAdvice = "give the line another name, or remove the name from the files that grant roles " +
 		"and free it with `pontoon user delete NAME --remove-roles`"
 	lockedOutAdvice = "run `pontoon user delete NAME --remove-roles` for users who have left, " +
