@@ -34,6 +34,9 @@ func (s *Server) drain(base context.Context, registryServer *http.Server, listen
 	ctx, cancel := context.WithTimeout(base, s.cfg.DrainTimeout)
 	listener.closeAndWait(ctx)
 	err := registryServer.Shutdown(ctx)
+	if err == nil && !s.requests.wait(ctx) { // Shutdown ignores hijacked connections
+		err = ctx.Err()
+	}
 	cancel()
 	if err == nil {
 		s.cfg.Log.Info("drained", "took", time.Since(begin).String())

@@ -81,6 +81,23 @@ func TestDrainLosesNoRequest(t *testing.T) {
 	})
 }
 
+func TestDrainWaitsForAHijackedRequest(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r, p := startPipes(t, func(w http.ResponseWriter, _ *http.Request) {
+			if res, ok := w.(*response); !ok || !res.WriteHeadWithReason(http.StatusForbidden, "revoked") {
+				t.Error("the connection was not hijacked")
+			}
+			time.Sleep(20 * time.Second)
+		}, func(*Config) {})
+		defer r.waitIdle()
+		getOn(t, dial(t, p), "/v2/")
+		r.stop()
+		if err := r.wait(); err != nil || r.requests.count() != 0 {
+			t.Errorf("Run returned %v with %d requests in progress", err, r.requests.count())
+		}
+	})
+}
+
 func TestDrainTimeoutCancelsRequestsAndWaitsForHandlers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		saved := make(chan error, 1)
