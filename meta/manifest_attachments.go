@@ -19,8 +19,13 @@ func (v *View) Attached(repository string, subject Digest, n int) (out []Digest,
 
 // RepositoriesWith returns at most n repositories that contain a manifest. It does not check permissions.
 func (v *View) RepositoriesWith(d Digest, n int) (out []string, err error) {
+	return v.RepositoriesWithUnder(d, "", n)
+}
+
+// RepositoriesWithUnder is like RepositoriesWith, but searches only the names that start with namePrefix.
+func (v *View) RepositoriesWithUnder(d Digest, namePrefix string, n int) (out []string, err error) {
 	prefix := digestKey(nil, rangeReference, d)
-	v.scan(prefix, nil, func(k, _ []byte) bool {
+	v.scan(append(prefix, namePrefix...), nil, func(k, _ []byte) bool {
 		if repository, user := cutName(k[len(prefix):]); Digest(user) == d { // every manifest references itself
 			out = append(out, repository)
 		}

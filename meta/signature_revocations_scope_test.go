@@ -119,7 +119,8 @@ func TestARevocationOutlastsTheTagThatAPolicySelects(t *testing.T) {
 	before.system = &metav1.System{Version: version11}
 	findings, err := before.CheckUpgrade(c.wall)
 	c.must(err)
-	if len(findings) != 2 || !strings.Contains(findings[0].Message, bad.String()) || !strings.Contains(findings[1].Message, app+":prod") {
+	if len(findings) != 3 || !strings.Contains(findings[0].Message, bad.String()) || !strings.Contains(findings[1].Message, bad.String()) ||
+		!strings.Contains(findings[2].Message, app+":prod") {
 		t.Errorf("got the upgrade findings %v", findings)
 	}
 }
@@ -256,5 +257,15 @@ func TestARestoreIntoAReusedNameWaitsForTheFormerTags(t *testing.T) {
 	c.must(c.do(restore))
 	if tags := c.view().restoredTags(app, image); len(tags) != 2 {
 		t.Errorf("got the former tags %q, expected dev and prod", tags)
+	}
+}
+
+func TestTheSearchForAnImageStaysUnderItsPrefix(t *testing.T) {
+	c := newAdmissionFixture(t, twoSigners+signedPulls)
+	image := c.image("app")
+	for prefix, want := range map[string]string{"": app, app[:2]: app, "other/": ""} {
+		if got, err := c.view().RepositoriesWithUnder(image, prefix, 10); err != nil || strings.Join(got, " ") != want {
+			t.Errorf("under %q: got %q, %v", prefix, got, err)
+		}
 	}
 }

@@ -135,7 +135,7 @@ func (s verdictService) SetRevocation(ctx context.Context, req *adminv1.SetRevoc
 // warnOfIndexes names some indexes that list a revoked platform. Their pulls do not reveal a host's platform.
 func (v callerView) warnOfIndexes(pattern string, platform meta.Digest) (warnings []string) {
 	const maxSearched = 100
-	repositories, _ := v.RepositoriesWith(platform, maxSearched) // the view keeps storage errors
+	repositories, _ := v.RepositoriesWithUnder(platform, repoPattern(pattern).prefix(), maxSearched) // the view keeps storage errors
 	if !strings.Contains(pattern, "*") {
 		repositories = []string{pattern}
 	} else if len(repositories) == maxSearched {
