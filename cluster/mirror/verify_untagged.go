@@ -1,7 +1,6 @@
 package mirror
 
 import (
-	"cmp"
 	"context"
 
 	"github.com/pontoon-registry/pontoon/meta"
@@ -21,16 +20,14 @@ func (s *verification) compareUntagged(ctx context.Context, r route) error {
 			return err
 		}
 		var has tagValue
-		reason := "pushed only by digest, and not pinned"
 		err = s.retryRateLimited(ctx, func() (err error) {
 			has, err = s.target.lookup(ctx, r.to, digest)
 			return err
 		})
 		if err != nil {
-			reason = errorText(err)
-			err = cmp.Or(context.Cause(ctx), s.checkOutage(ctx, err))
-		}
-		if err == nil && has.digest == "" {
+			err = s.recordError(ctx, r, digest, err)
+		} else if has.digest == "" {
+			const reason = "pushed only by digest, and not pinned"
 			err = s.record(&adminv1.MirrorDifference{Repository: r.local, Tag: digest, Kind: kindUntagged, Here: digest, Reason: reason})
 		}
 		if err != nil {

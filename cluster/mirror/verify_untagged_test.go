@@ -1,9 +1,11 @@
 package mirror_test
 
 import (
+	"net/http"
 	"testing"
 	"time"
 
+	"github.com/pontoon-registry/pontoon/blobs/remotetest"
 	"github.com/pontoon-registry/pontoon/meta/metatest"
 )
 
@@ -15,6 +17,9 @@ func TestVerifyListsImagesThatWerePushedByDigest(t *testing.T) {
 		w.create("out", pushRule("**", "far:"))
 		w.run("out")
 		w.wantEqual(w.wantVerified("out", "team/other "+d.String()+" untagged").GetUntagged(), 1)
+		clearFault := w.remote.Fail("", d.String(), 0, remotetest.Status(http.StatusForbidden))
+		w.wantEqual(w.wantDifferent("out", d.String()+" unknown").GetUntagged(), 0)
+		clearFault()
 		w.do(`set_pin {repository: "team/other" digest: %+q name: "prod" ttl: %d}`, metatest.Digest(d).Bytes(), time.Hour)
 		w.run("out")
 		w.wantEqual(len(w.wantVerified("out").GetDifferences()), 0)

@@ -40,6 +40,10 @@ func newReplicationVerify(a *app) *cobra.Command {
 			if err != nil {
 				return err
 			}
+			if all.Untagged == nil {
+				verb.Say(cmd.ErrOrStderr(),
+					"images that were pushed only by digest were not checked, unless they are pinned and the rule selects all tags")
+			}
 			if n := all.GetUntagged(); n > 0 {
 				verb.Warn(cmd.ErrOrStderr(), []string{"the target lacks " + verb.Count(n, "untagged image") +
 					": to replicate an image that clients pull by digest, tag it, or run `pontoon pin create IMAGE --for 365d`"})
@@ -77,9 +81,6 @@ func (a *app) writeMirrorDifferences(w io.Writer, r *adminv1.VerifyMirrorRespons
 		a.writeTable(w, "REPOSITORY\tTAG\tIS\tHERE\tTHERE\tNEWER\tWHY", rows)
 	}
 	verb.Say(w, "tags at index %d: %s", r.GetIndex(), formatMirrorComparison(r))
-	if r.Untagged == nil {
-		verb.Say(w, "images that were pushed only by digest were not checked, unless they are pinned and the rule selects all tags")
-	}
 	if r.GetEventsBehind() > 0 {
 		verb.Say(w, "%s had not been replicated yet", verb.Count(r.GetEventsBehind(), "event"))
 	}
