@@ -2,6 +2,7 @@ package mirror
 
 import (
 	"context"
+	"slices"
 	"strings"
 
 	"github.com/pontoon-registry/pontoon/meta"
@@ -32,15 +33,15 @@ func (p *pair) isOutdatedImport(ctx context.Context, r route, tag string, from, 
 		}
 		outdated, err = isImportedHarbor(v, p.rule.GetRemote(), r.local, tag, row)
 		if outdated && !row.GetAdopted() {
-			outdated, err = p.wasReplacedAtTarget(v, r.local, tag, row, to.digest)
+			outdated, err = p.hasPassedWrite(v, r.local, tag, row)
 		}
 		return err
 	})
 	return outdated, err
 }
 
-// wasReplacedAtTarget reports whether the rule has replicated a tag's last write, so that the target's other value is later.
-func (p *pair) wasReplacedAtTarget(v *meta.View, repository, tag string, row *metav1.Tag, target meta.Digest) (bool, error) {
+// hasPassedWrite reports whether the rule has replicated or skipped a tag's last write, so that the target's other value may be later.
+func (p *pair) hasPassedWrite(v *meta.View, repository, tag string, row *metav1.Tag) (bool, error) {
 	name, written := p.local.row.GetName(), row.GetPushed().GetIndex()
 	m, err := v.Mirrors().Named(name)
 	awaitsFirstRun := written < m.GetCreated().GetIndex() && m.GetProgress().GetLast() == nil
@@ -54,22 +55,20 @@ func (p *pair) wasReplacedAtTarget(v *meta.View, repository, tag string, row *me
 	if next, _, err := v.Events(cursor, 1); err != nil || (len(next) > 0 && next[0].Index == written) { // a push has several events
 		return false, err
 	}
-	if !isCatchingUp(m) {
-		return true, nil
-	}
-	known, err := v.Mirrors().OnceNamed(repository, tag, target)
-	return !known, err
+	return true, nil
 }
 
-// isCatchingUp reports whether a rule needs a run for writes that its cursor has passed.
-func isCatchingUp(m *metav1.Mirror) bool {
-	progress, asked := m.GetProgress(), m.GetAsked().GetIndex()
-	switch progress.GetRunning().GetReason() {
-	case metav1.RunReason_RUN_REASON_TRIMMED, metav1.RunReason_RUN_REASON_FAILURES, metav1.RunReason_RUN_REASON_RENAME:
-		return true
+// keptInHarbor reports whether a rule's last run left differing tags in a Harbor from which a store was imported.
+func keptInHarbor(v *meta.View, m *metav1.Mirror) bool {
+	rule := m.GetRule()
+	if m.GetProgress().GetLast().GetCount().GetKept() == 0 || rule.GetPull() || rule.GetOverwrite() == metav1.Overwrite_OVERWRITE_NEVER {
+		return false
 	}
-	afterUpdate := asked == m.GetUpdated().GetIndex() && asked > progress.GetLast().GetAnswers()
-	return afterUpdate || progress.GetOwed() != 0
+	stores, _ := v.AdoptedStores() // the view keeps storage errors
+	return slices.ContainsFunc(stores, func(store meta.Adopted) bool {
+		seen, _ := v.Seen(store.Name).FirstTag()
+		return seen.GetHarbor() == rule.GetRemote()
+	})
 }
 
 // isImported reports whether a tag was last written by an import in place, or by a copy whose original push time is not recorded.

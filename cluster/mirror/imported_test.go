@@ -128,7 +128,15 @@ func TestARunKeepsARevertInHarbor(t *testing.T) {
 		waitForMirrors()
 		w.update("out", exceptTags())
 		waitForMirrors()
+		w.wantEqual(w.wantDifferent("out", "excluded").GetDifferent(), 1)
+		w.wantState("out", "active", "differ in Harbor")
+		w.wantContains(w.advice(), "pontoon replication verify out")
+
+		w.push("team/app:excluded", "fourth")
+		waitForMirrors()
+		w.run("out")
 		w.wantVerified("out")
+		w.wantEqual(w.advice(), "")
 
 		revert()
 		w.wantEqual(w.run("out").GetKept(), len(tags))

@@ -93,6 +93,9 @@ func (m *Mirrors) describe(v *meta.View, row *metav1.Mirror, countAll bool) (out
 		out.State, out.Reason = stateFailing, p.GetFailure()
 	case stoppedMatching(v, row):
 		out.State, out.Reason = stateFailing, noMatches
+	case keptInHarbor(v, row):
+		out.Reason = "its last run did not overwrite tags that differ in Harbor: see `pontoon replication verify " + row.GetName() +
+			"`. To replace one, delete it in Harbor, and run the rule"
 	}
 	now := time.Now().UnixNano()
 	since := cmp.Or(p.GetFailing(), now)
@@ -155,7 +158,7 @@ func (m *Mirrors) advice(v *meta.View, include func(*adminv1.Mirror) bool) (out 
 		if d.GetFailed() > 0 {
 			parts = append(parts, fmt.Sprintf("has failed tags (%d): see `pontoon replication show %s`", d.GetFailed(), d.GetName()))
 		}
-		if d.GetState() != stateActive {
+		if d.GetState() != stateActive || d.GetReason() != "" {
 			parts = append(parts, "is "+d.GetState()+": "+d.GetReason())
 		}
 		if len(parts) > 0 && include(d) {
