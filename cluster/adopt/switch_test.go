@@ -43,6 +43,18 @@ func TestPassDeletesNoTagsIfARuleMayHaveEndedBeforeTheUpgrade(t *testing.T) {
 	}
 }
 
+func TestPassDeletesNoTagsIfTooManyRulesHaveEnded(t *testing.T) {
+	s := newFixture(t)
+	h, _ := s.switchFromHarbor()
+	h.change(func() { h.repositories[app][0].tags = nil })
+	for i := range 100 {
+		s.do(`create_mirror {name: "other/out" rule {repositories: "other/app%d" remote: "harbor" remote_repositories: "app"}}`, i)
+		s.do(`remove_mirror {name: "other/out"}`)
+	}
+	s.do(`remove_mirror {name: "rollback"}`)
+	s.pass(fromHarbor, "kept_tags: 1", "kept "+app+" v1|--delete-tags")
+}
+
 func TestPassWarnsThatPullsNeedTheUpgrade(t *testing.T) {
 	if _, got := newFixtureBeforeUpgrade(t).switchFromHarbor(); !strings.Contains(fmt.Sprint(got), "pontoon cluster finalize") {
 		t.Errorf("got %q", got)
