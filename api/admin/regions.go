@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"path/filepath"
 	"slices"
 	"strings"
 
@@ -42,6 +43,8 @@ type Inventory interface {
 	// ArchivedOnlyInRegion counts the files of the backups and the audit archive that have not been copied from the region's store.
 	// After an error, the count covers the files that were listed.
 	ArchivedOnlyInRegion(ctx context.Context, region string) (int, error)
+	// RepairArchivedFrom compares those files with their copies in another region, and replaces the damaged copies.
+	RepairArchivedFrom(ctx context.Context, region string) error
 	// CanReadRegion reports whether this node can read the region's store. A full store has a problem, but can be read.
 	CanReadRegion(ctx context.Context, region string) bool
 	// CheckMigrated lists the cluster's own stores, and returns an error unless they have the layers that were migrated from a store.
@@ -90,7 +93,8 @@ func (s regionState) store(region string) *adminv1.RegionStore {
 
 // mayBeIntact reports whether a region's store can be read, or is only no longer configured, as in a move.
 func (s regionState) mayBeIntact(region string) bool {
-	return s.readable || s.store(region).GetLocation() != s.rows.Named(region).GetLocation()
+	clean := func(location string) string { return filepath.Clean(strings.TrimPrefix(location, "filesystem ")) }
+	return s.readable || clean(s.store(region).GetLocation()) != clean(s.rows.Named(region).GetLocation())
 }
 
 // needsVerification reports whether giving up a store that may be intact would leave layers with a single copy.
@@ -306,11 +310,8 @@ func (s regionService) DeclareRegionLost(
 		impact.Warnings = append(impact.Warnings, fmt.Sprintf("the imported store %s is in this store, and is not refilled: "+
 			"run `pontoon import migrate %[1]s`; if it is destroyed, run `pontoon import decommission %[1]s --store-lost`", name))
 	}
-	if state.readable {
-		impact.Warnings = append(impact.Warnings, "the store of region "+region+" passed its last check, so it may be intact: "+
-			"keep it until it is replaced, because a preview compares only the sizes of the other copies")
-	}
 	var uncopied string
+	var compared bool
 	if state.readable && s.inventory != nil {
 		files, err := s.inventory.ArchivedOnlyInRegion(ctx, region)
 		if err != nil { // The store may have been destroyed since its last check.
@@ -328,21 +329,48 @@ func (s regionService) DeclareRegionLost(
 		err = field.See(regionConflict("the store of region %s has the only usable copy of %s: "+
 			"`pontoon region declare-lost %[1]s --dry-run` lists the images",
 			region, units.Count(impact.GetLayers(), "layer")), "accept_loss")
-	case len(state.predecessors) > 0:
-		err = field.See(regionConflict("%s: accept the loss, and keep the store while you need them",
-			earlierBackupsAtRisk(state.predecessors)), "accept_loss")
-	case state.hasBackups && state.readable:
-		err = field.See(regionConflict("%s: accept the loss, and keep the store until the backup section names another location",
-			backupsAtRisk(region)), "accept_loss")
 	case uncopied != "":
 		err = field.See(regionConflict("%s", uncopied), "accept_loss")
 	default:
-		err = s.verifyLastCopies(ctx, state, region)
+		if state.readable && s.inventory != nil && state.needsVerification(region) {
+			repairErr := s.inventory.RepairArchivedFrom(ctx, region)
+			if repairErr != nil { // The store may have been destroyed since its last check.
+				impact.Warnings = append(impact.Warnings, "the other copies of backups and audit files may be damaged: "+repairErr.Error())
+			}
+			compared = repairErr == nil
+		}
+		// checkBackups is last, because its advice skips all checks.
+		err = cmp.Or(s.verifyLastCopies(ctx, state, region), state.checkBackups(region))
+	}
+	if state.mayBeIntact(region) {
+		impact.Warnings = append(impact.Warnings, keepStoreAdvice(region, compared))
 	}
 	if err == nil && !req.GetDryRun() {
 		_, err = propose(ctx, s.ledger, changeRegion(step, region, state.rows.Named(region).GetId()))
 	}
 	return &adminv1.DeclareRegionLostResponse{Impact: impact}, err
+}
+
+// checkBackups returns an error if a region's store may have backups that are never copied.
+func (s regionState) checkBackups(region string) error {
+	switch {
+	case len(s.predecessors) > 0:
+		return field.See(regionConflict("%s: accept the loss, and keep the store while you need them",
+			earlierBackupsAtRisk(s.predecessors)), "accept_loss")
+	case s.hasBackups && s.readable:
+		return field.See(regionConflict("%s: accept the loss, and keep the store until the backup section names another location",
+			backupsAtRisk(region)), "accept_loss")
+	}
+	return nil
+}
+
+// keepStoreAdvice says how long a replaced store is needed. compared is true if its backups and audit files have verified copies.
+func keepStoreAdvice(region string, compared bool) string {
+	advice := "the store of region " + region + " may be intact: keep it until it is replaced and the current backups have expired, "
+	if compared {
+		return advice + "because the other copies of deleted layers are not verified"
+	}
+	return advice + "and its audit archive while you need those records, because not all other copies are verified"
 }
 
 // preview checks that a step is possible, and finds the layers that depend on the region's store. Copies in unusable stores do not

@@ -246,3 +246,22 @@ func (a *Regional) OnlyIn(ctx context.Context, k *Keeper, region string) (int, e
 	}
 	return len(only), err
 }
+
+// RepairFrom compares the named region's files with their copies in the oldest other store, and replaces the damaged copies.
+func (a *Regional) RepairFrom(ctx context.Context, k *Keeper, keys crypt.Keys, region string) error {
+	regions := slices.SortedFunc(slices.Values(a.Available(ctx)), func(x, y Region) int { return cmp.Compare(x.ID, y.ID) })
+	from := slices.IndexFunc(regions, func(r Region) bool { return r.Name == region })
+	to := slices.IndexFunc(regions, func(r Region) bool { return r.Name != region && !r.Draining })
+	if from < 0 || to < 0 {
+		return errRegionGone
+	}
+	s, err := k.readState(ctx, meta.Read{})
+	if err := cmp.Or(err, regions[to].Owns(ctx)); err != nil {
+		return err
+	}
+	copier := Copier{From: regions[from].Archive, To: regions[to].Archive, ClusterID: s.clusterID, Keys: keys}
+	return a.call(ctx, regions[from], func(ctx context.Context) error {
+		_, err := copier.replaceDamaged(ctx, s, "")
+		return err
+	})
+}

@@ -1,10 +1,12 @@
 package cli
 
 import (
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
 
+	"github.com/pontoon-registry/pontoon/cmd/verb"
 	"github.com/pontoon-registry/pontoon/meta"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 )
@@ -21,9 +23,18 @@ func newRegionAdd(a *app) *cobra.Command {
 			"or its entry now names another, empty location. With two stores, that first reads all layers in the other store.",
 		Example: "  pontoon region add eu us ap --wait 1h", Args: rangeArgs(1, meta.MaxRegionStores),
 		RunE: func(cmd *cobra.Command, args []string) error {
+			// AddRegions reports the same errors.
+			before, _ := call(cmd.Context(), a, regionService, regionClient.ListRegions, &adminv1.ListRegionsRequest{})
 			req := &adminv1.AddRegionsRequest{Regions: args, Force: force}
 			if _, err := call(cmd.Context(), a, regionService.withTimeout(noTimeout), regionClient.AddRegions, req); err != nil {
 				return err
+			}
+			for _, s := range before.GetStores() {
+				if slices.Contains(args, s.GetRegion()) && s.GetProblem() != "" && s.GetState() != "not added" {
+					verb.Say(a.err, "warning: if this replaces a store of region %s, the other copies of its backups, audit files and "+
+						"deleted layers are not verified: keep the old store until the current backups have expired, "+
+						"and its audit archive while you need those records", s.GetRegion())
+				}
 			}
 			return a.showRegions(cmd.Context(), wait, wait > 0)
 		},

@@ -39,7 +39,7 @@ func newRegionList(a *app) *cobra.Command {
 
 // showRegions prints the stores. With a timeout, it first waits until they are settled. failIfLost makes lost layers an error.
 func (a *app) showRegions(ctx context.Context, timeout time.Duration, failIfLost bool) error {
-	req := &adminv1.ListRegionsRequest{}
+	req := &adminv1.ListRegionsRequest{CountLost: timeout == 0 && a.wantsJSON()} // JSON always has the count.
 	for deadline := time.After(timeout); ; {
 		res, err := call(ctx, a, regionService, regionClient.ListRegions, req)
 		retry := timeout > 0 && connect.CodeOf(err) == connect.CodeUnavailable // An election must not end the wait.
@@ -48,7 +48,7 @@ func (a *app) showRegions(ctx context.Context, timeout time.Duration, failIfLost
 		}
 		text := func(w io.Writer) { a.writeRegions(w, res, req.GetCountLost()) }
 		settled := err == nil && !slices.ContainsFunc(res.GetStores(), isUnsettled)
-		if settled && timeout > 0 && !req.GetCountLost() { // Counting reads all layer rows, so only the end of a wait does it.
+		if settled && timeout > 0 && !req.GetCountLost() { // Counting reads all layer rows, so a wait does it only at its end.
 			req.CountLost = true
 			continue
 		}

@@ -48,3 +48,12 @@ func (in *Inventory) ArchivedOnlyInRegion(ctx context.Context, region string) (i
 	}
 	return archive.OnlyIn(ctx, in.member.Backups.Job, region)
 }
+
+// RepairArchivedFrom implements admin.Inventory.
+func (in *Inventory) RepairArchivedFrom(ctx context.Context, region string) error {
+	archive, regional := in.member.Backups.Archive.(*backup.Regional)
+	if !regional {
+		return nil
+	}
+	return archive.RepairFrom(ctx, in.member.Backups.Job, in.member.Backups.Keys, region)
+}
