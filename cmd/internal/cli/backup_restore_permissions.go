@@ -84,11 +84,14 @@ func (a *app) bootstrapWithPermissions(
 }
 
 // checkSecuritySettings warns of each security setting that differs from the restored cluster's. It fails if the login would be
-// lost, unless accepted is set. It closes v.
+// lost, unless accepted is set or backups are turned off, as in a drill. It closes v.
 func (a *app) checkSecuritySettings(c *config.Loaded, v *meta.View, accepted bool) error {
 	defer v.Close()
 	switch {
 	case c.Auth.Login() || accepted:
+	case v.Access().RequiresLogin() && !c.Backup.Enabled && c.Named("backup.enabled"):
+		_, _ = fmt.Fprintln(a.err, "warning: the old cluster required a login, and this configuration gives every client "+
+			"all permissions: copy the section auth before you start the node, or keep clients away")
 	case v.Access().RequiresLogin():
 		return &exitError{exitConflict, errors.New("nothing was restored: the old cluster required a login, and this configuration " +
 			"would give every client all permissions. Copy the section auth, or use --accept-readers")}

@@ -15,11 +15,13 @@ import (
 
 // openPause puts the guard against an outdated state in front of the ledger and of the leader jobs that are added later.
 func (r *registry) openPause(ctx context.Context, ledger meta.Ledger) {
+	loaded := r.settings.source.First
 	guard := outdated.New(ctx, outdated.Config{
 		Node:       r.node,
 		Ledger:     ledger,
 		Locations:  func() []outdated.Location { return r.storage.Locations() }, // r.storage needs the guard, and is set later
 		LogInStore: r.cfg.Backup.Enabled && r.cfg.Backup.Log && storage.BackupsFollowLayers(r.cfg),
+		Drill:      !r.cfg.Backup.Enabled && loaded != nil && loaded.Named("backup.enabled"),
 		MaxAge:     r.cfg.Standby.MaxAge,
 		Log:        r.log,
 

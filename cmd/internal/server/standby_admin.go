@@ -18,6 +18,8 @@ import (
 	"github.com/pontoon-registry/pontoon/cluster/standby"
 	"github.com/pontoon-registry/pontoon/cmd/internal/doctor"
 	"github.com/pontoon-registry/pontoon/cmd/internal/jobs"
+	"github.com/pontoon-registry/pontoon/cmd/internal/recovery/outdated"
+	"github.com/pontoon-registry/pontoon/meta"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 )
 
@@ -58,6 +60,13 @@ func (r *registry) standbyStatus(ctx context.Context) doctor.StandbyStatus {
 		s.Notices = append(s.Notices, r.settings.source.First.StandbyNotices()...)
 	}
 	s.Notices = append(s.Notices, slices.Sorted(maps.Values(r.primaryDifferences(ctx)))...)
+	_ = r.standby.View(ctx, meta.Read{}, func(v *meta.View) error { // A state that cannot be served is already a problem.
+		system, err := v.System()
+		if err == nil {
+			s.Notices = append(s.Notices, outdated.StandbyNotices(system)...)
+		}
+		return err
+	})
 	problems := words.JobProblems(s.Jobs)
 	var listed []int
 	for _, n := range s.ProblemNotices() {

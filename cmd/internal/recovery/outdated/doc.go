@@ -24,6 +24,7 @@
 //     cluster serves pulls again, and resumes without a loss.
 //   - OUTDATED-8: a cluster pauses if a cluster that was restored from it has revoked access while it was stopped, as before a
 //     canceled restore. It must have been stopped since the restore, or for ten minutes. That needs command version 12.
+//     A copy with backups turned off is ignored, and so is one whose original was still in use a day after the restore.
 //
 // # Non-guarantees
 //

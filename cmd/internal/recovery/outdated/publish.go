@@ -100,7 +100,10 @@ func (p *publisher) publishFinding(ctx context.Context, l Location, f finding, f
 	}
 	next := head{History: own.History, Incarnation: s.self.Incarnation, Life: s.self.Life, Owned: f.owned, Revoked: own.revoked}
 	next.Store, next.Witnessed, next.Written, next.FirstRevoked = l.Name, f.witnessed, time.Now(), own.firstRevoked
-	next.Restored, next.Tentative = restoreTimes(own.system), own.paused && !f.owned
+	next.Tentative = own.paused && !f.owned
+	if !p.cfg.Drill {
+		next.Restored = restoreTimes(own.system)
+	}
 	next.PossiblyRevoked = p.accessChanges.last(own.log, own.lastUnrecorded(), changesAccess)
 	if !p.isDue(next, f, own.silence(), flush) {
 		p.prune(ctx, l, f, "")

@@ -143,3 +143,36 @@ func TestAStateBeforeFinalizationLacksAChangeOfAccess(t *testing.T) {
 		}
 	}
 }
+
+func TestAStandbyBeforeFinalizationIgnoresAFinalizedClone(t *testing.T) {
+	h := head{History: forkedHistory(600), Incarnation: 1, Revoked: 650, cluster: "own"}
+	own := ownHistory{system: &metav1.System{ClusterId: "own", Incarnation: 1, Version: 11}}
+	own.Last = succession.Moment{Index: 7, Time: 700}
+	if got := own.awaitedRevocation(map[string]head{"h": h}); got != 0 {
+		t.Errorf("got %d", got)
+	}
+}
+
+func TestRoutineCommandsAreNoChangesOfAccess(t *testing.T) {
+	for c, want := range map[*metav1.Command]bool{
+		{Kind: &metav1.Command_IssueSecret{IssueSecret: &metav1.IssueSecret{Secret: &metav1.Secret{Traded: true}}}}: false,
+
+		{Kind: &metav1.Command_IssueSecret{IssueSecret: &metav1.IssueSecret{RevokeOthers: true}}}: true,
+		{Kind: &metav1.Command_IssueSecret{IssueSecret: &metav1.IssueSecret{OthersExpire: 1}}}:    true,
+		{Kind: &metav1.Command_ForgetAccount{ForgetAccount: &metav1.ForgetAccount{Seen: 1}}}:      false,
+		{Kind: &metav1.Command_ForgetAccount{ForgetAccount: &metav1.ForgetAccount{}}}:             true,
+		{Kind: &metav1.Command_NotePassword{NotePassword: &metav1.NotePassword{}}}:                false,
+	} {
+		if got := canRevoke(c); got != want {
+			t.Errorf("%v: got %v", c, got)
+		}
+	}
+}
+
+func TestAStandbyHasANoticeOnlyBeforeFinalization(t *testing.T) {
+	for version, want := range map[uint32]int{11: 1, 12: 0} {
+		if got := StandbyNotices(&metav1.System{Version: version}); len(got) != want {
+			t.Errorf("version %d: got %q", version, got)
+		}
+	}
+}

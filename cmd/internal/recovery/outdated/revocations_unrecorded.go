@@ -26,12 +26,16 @@ func changesAccess(e meta.LogEntry) (wall int64, isChange bool) {
 func canRevoke(c *metav1.Command) bool {
 	switch c.GetKind().(type) {
 	case *metav1.Command_ApplyPolicy, *metav1.Command_ChangeObjects, *metav1.Command_HandOver, *metav1.Command_RevokeJoinToken,
-		*metav1.Command_IssueSecret, *metav1.Command_RevokeSecret, *metav1.Command_DisableSubject, *metav1.Command_ForgetAccount,
+		*metav1.Command_RevokeSecret, *metav1.Command_DisableSubject,
 		*metav1.Command_UpdateUser, *metav1.Command_DeleteUser, *metav1.Command_RedeemLink, *metav1.Command_ChangeCredentials,
 		*metav1.Command_UpdateProject, *metav1.Command_DeleteProject, *metav1.Command_SetProjectMember, *metav1.Command_SetProjectRobot,
 		*metav1.Command_SetVerdictPolicy, *metav1.Command_SetProjectPolicy, *metav1.Command_SetRevocation, *metav1.Command_SetExemption,
 		*metav1.Command_StartRename, *metav1.Command_ContinueRename, *metav1.Command_RemoveRoles, *metav1.Command_ImportCredentials:
 		return true
+	case *metav1.Command_IssueSecret: // A login issues a secret too.
+		return c.GetIssueSecret().GetRevokeOthers() || c.GetIssueSecret().GetOthersExpire() != 0
+	case *metav1.Command_ForgetAccount: // With Seen, a job deletes an account that is already suspended.
+		return c.GetForgetAccount().GetSeen() == 0
 	}
 	return c.GetNoteAccount().GetAccount().GetAbsent()
 }
@@ -52,12 +56,13 @@ func (o ownHistory) missingAccessChange(heads map[string]head) (last int64) {
 	for _, h := range heads {
 		change := backup.Position{Index: h.PossiblyRevoked.Index, WallTime: h.PossiblyRevoked.Time}
 		isMissing := change.Index > o.Last.Index && change.WallTime > o.Last.Time
-		if o.log != nil { // A cluster that was reverted has written other entries since.
-			isMissing = o.lacks(change)
+		hasRevoked := h.Revoked > o.Last.Time // An earlier one is that of a finalized clone.
+		if o.log != nil {                     // A cluster that was reverted has written other entries since.
+			isMissing, hasRevoked = o.lacks(change), h.Revoked != 0
 		}
 		switch {
 		case h.Incarnation < o.system.GetIncarnation():
-		case isMissing, h.Revoked != 0, h.cluster != o.system.GetClusterId():
+		case isMissing, hasRevoked, h.cluster != o.system.GetClusterId():
 			last = max(last, change.WallTime, h.Revoked)
 		}
 	}
@@ -69,6 +74,15 @@ func (p Progress) MissingFromBackup(l *backup.Loaded) int64 {
 	own := ownHistory{system: l.System, revoked: l.Revoked}
 	own.Last = succession.Moment{Index: l.Index, Time: l.WallTime}
 	return max(own.missingRevocation(p.heads), own.missingAccessChange(p.heads))
+}
+
+// StandbyNotices is like RevocationWarnings, for a standby that is following a cluster.
+func StandbyNotices(system *metav1.System) []string {
+	if system.GetVersion() >= versionOfTimelines {
+		return nil
+	}
+	return []string{"the primary site's upgrade is not finalized, so this standby may not detect that it lacks a revocation: " +
+		"until then, check here that each revocation has arrived"}
 }
 
 // RevocationWarnings returns a warning if a leader of an earlier release, which writes no heads, may have continued a state.

@@ -16,6 +16,9 @@ import (
 // minOutage is the time without log entries that shows more than a restart. An idle cluster writes an entry every minute.
 const minOutage = 10 * time.Minute
 
+// maxOverlap is how long a cluster may accept changes after a restore that replaces it. An older copy is for staging.
+const maxOverlap = 24 * time.Hour
+
 // restoreTimes returns the value for head.Restored.
 func restoreTimes(system *metav1.System) map[string]int64 {
 	times := map[string]int64{}
@@ -54,13 +57,21 @@ func (o ownHistory) missedRevocationOf(h head) bool {
 	if !isSource || h.Revoked == 0 || h.Incarnation <= o.system.GetIncarnation() {
 		return false
 	}
-	missed := func(revoked int64) bool { return o.wasStopped(max(restored, revoked-int64(minOutage)), revoked) }
+	missed := func(revoked int64) bool {
+		since, stopped := o.wasStopped(max(restored, revoked-int64(minOutage)), revoked)
+		lastUsed := min(since, o.Changed.Time) // A change after the outage must not hide the revocation.
+		return stopped && lastUsed <= restored+int64(maxOverlap)
+	}
 	return missed(h.Revoked) || slices.ContainsFunc(h.FirstRevoked, missed)
 }
 
-// wasStopped reports whether the cluster had no leader between two wall times. That is assumed after its last entry, because
-// examine confirms a finding with a new entry.
-func (o ownHistory) wasStopped(from, to int64) bool {
-	follows := func(t succession.Timeline) bool { return t.Previous < from && to < t.Time }
-	return o.Last.Time < from || slices.ContainsFunc(o.Timelines, follows)
+// wasStopped reports whether the cluster had no leader between two wall times, and since when. That is assumed after its last entry,
+// because examine confirms a finding with a new entry.
+func (o ownHistory) wasStopped(from, to int64) (since int64, stopped bool) {
+	for _, t := range o.Timelines {
+		if t.Previous < from && to < t.Time {
+			return t.Previous, true
+		}
+	}
+	return o.Last.Time, o.Last.Time < from
 }

@@ -32,3 +32,23 @@ func TestOnlyARevocationDuringAnOutageShowsACanceledRestore(t *testing.T) {
 		}
 	}
 }
+
+func TestAnOldStagingCopyShowsNoCanceledRestore(t *testing.T) {
+	const day = int64(24 * time.Hour)
+	for name, c := range map[string]struct {
+		stopped, changed int64
+		want             bool
+	}{
+		"in use since the restore": {50, 50, false},
+		"idle since the restore":   {50, 9, true},
+		"changed after the return": {10, 71, true},
+	} {
+		own := ownHistory{system: &metav1.System{ClusterId: "own", Incarnation: 1}}
+		own.Timelines = []succession.Timeline{{Previous: c.stopped * day, Moment: succession.Moment{Time: 70 * day}}}
+		own.Last.Time, own.Changed.Time = 71*day, c.changed*day
+		h := head{Incarnation: 2, Revoked: 60 * day, Restored: map[string]int64{"own": 10 * day}}
+		if got := own.missedRevocationOf(h); got != c.want {
+			t.Errorf("%s: got %v", name, got)
+		}
+	}
+}
