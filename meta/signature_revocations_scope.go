@@ -169,7 +169,7 @@ func (ev *evaluator) revokedUnderFormerTag(rule admissionRule, d Digest) bool {
 		return false
 	}
 	tags := append(ev.formerTagNames(ev.life(ev.repository), d), ev.restoredTags(ev.repository, d)...)
-	tagsUnknown := inCache || lacksFormerTags(ev.system, ev.life(ev.repository))
+	tagsUnknown := inCache || lacksFormerTags(ev.system, ev.life(ev.repository)) || slices.Contains(tags, unknownTags)
 	return ev.failsByRevocation(rule, d) && (appliesToAnyTag(rule, tags) || (tagsUnknown && ev.revokedForSigners(requirement, d)))
 }
 
@@ -191,13 +191,20 @@ func (ev *evaluator) formerTagNames(l Life, d Digest) (tags []string) {
 	return tags
 }
 
+// unknownTags is in rangeRestoredTag if a manifest was restored before its history was indexed. It is not a valid tag.
+const unknownTags = "?"
+
 // keepFormerTags fills rangeRestoredTag for a manifest that is restored from a deleted repository.
 func (t *change) keepFormerTags(l Life, d Digest) {
 	if t.system.GetVersion() < version12 {
 		return
 	}
 	ev := &evaluator{rows: &t.rows, system: t.system, repository: l.Repository}
-	for _, tag := range ev.formerTagNames(l, d) {
+	tags := ev.formerTagNames(l, d)
+	if lacksFormerTags(t.system, l) {
+		tags = append(tags, unknownTags)
+	}
+	for _, tag := range tags {
 		t.putEmpty(addName(inRepository(nil, rangeRestoredTag, l.Repository, d), tag))
 	}
 }

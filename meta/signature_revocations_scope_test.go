@@ -237,29 +237,6 @@ func TestAnIndexIsDeniedOnceAllItsPlatformsAreRevoked(t *testing.T) {
 	c.pulls("", index, "denied")
 }
 
-func TestARestoreIntoAReusedNameWaitsForTheFormerTags(t *testing.T) {
-	c, settings := newAdmissionFixtureOfVersion(t, version11), DefaultSettings()
-	settings.SparseImages, settings.Trash = true, &metav1.Trash{Keep: 7 * units.Day}
-	c.must(c.openTerm(c.Context(), 2, settings))
-	image := c.image("release")
-	life := c.view().life(app)
-	c.must(c.put(app, image, "dev", "prod"))
-	c.must(c.text(`delete_repository {repository: %q limit: 1000}`, app))
-	c.image("next")
-	c.must(c.text(raiseTo12))
-	steps, err := c.view().History().RestoreInto(c.view().lastValues(life, "dev")[0], Point{}, 0)
-	c.must(err)
-	restore := &metav1.Command{Kind: &metav1.Command_RestoreContent{RestoreContent: steps[0]}}
-	if err := c.do(restore); KindOf(err) != metav1.Kind_KIND_CONFLICT {
-		t.Fatalf("got %v before the history was indexed, expected a conflict", err)
-	}
-	c.must(c.text(`tidy {}`))
-	c.must(c.do(restore))
-	if tags := c.view().restoredTags(app, image); len(tags) != 2 {
-		t.Errorf("got the former tags %q, expected dev and prod", tags)
-	}
-}
-
 func TestTheSearchForAnImageStaysUnderItsPrefix(t *testing.T) {
 	c := newAdmissionFixture(t, twoSigners+signedPulls)
 	image := c.image("app")
@@ -268,4 +245,28 @@ func TestTheSearchForAnImageStaysUnderItsPrefix(t *testing.T) {
 			t.Errorf("under %q: got %q, %v", prefix, got, err)
 		}
 	}
+}
+
+func TestARevocationOutlastsARestoreRightAfterAnUpgrade(t *testing.T) {
+	c, settings := newAdmissionFixtureOfVersion(t, version11), DefaultSettings()
+	c.signed = map[Digest]*metav1.Judgement{}
+	settings.SparseImages, settings.Trash = true, &metav1.Trash{Keep: 7 * units.Day}
+	c.must(c.openTerm(c.Context(), 2, settings))
+	c.policy(twoSigners + strings.Replace(signedPulls, "}", ` tags: "prod"}`, 1))
+	bad := c.releaseIndex(c.image("bad"))
+	life := c.view().life(app)
+	c.must(c.put(app, bad, "dev", "prod"))
+	c.must(c.text(`delete_tag {repository: %q tag: "prod"}`, app))
+	c.must(c.revoke("IMAGE", bad.Bytes(), ""))
+	c.must(c.text(`delete_repository {repository: %q limit: 1000}`, app))
+	c.image("next")
+	c.must(c.text(raiseTo12))
+	steps, err := c.view().History().RestoreInto(c.view().lastValues(life, "dev")[0], Point{}, 0)
+	c.must(err)
+	for _, step := range steps {
+		c.must(c.do(&metav1.Command{Kind: &metav1.Command_RestoreContent{RestoreContent: step}}))
+	}
+	c.must(c.text(`tidy {}`))
+	c.examine(app, bad)
+	c.pulls("", bad, "denied")
 }

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/pontoon-registry/pontoon/meta/policy"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
 // checkFormerTags checks that a caller who may delete only some tags may delete manifests. An image may still be deployed by digest
@@ -17,7 +18,8 @@ func (g Guard) checkFormerTags(manifests ...Digest) error {
 		return nil
 	}
 	if lacksFormerTags(g.access.system, r.life(g.repository)) {
-		return historyNotIndexed(g.repository)
+		return conflict(metav1.Noun_NOUN_REPOSITORY,
+			"repository %s: its tag history is still being indexed after an upgrade: try again later", g.repository)
 	}
 	budget := maxWalk
 	for _, d := range manifests {

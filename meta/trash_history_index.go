@@ -65,11 +65,6 @@ func lacksFormerTags(system *metav1.System, l Life) bool {
 	return len(next) > 0 && bytes.Compare(next, l.End()) < 0
 }
 
-func historyNotIndexed(repository string) error {
-	return conflict(metav1.Noun_NOUN_REPOSITORY,
-		"repository %s: its tag history is still being indexed after an upgrade: try again later", repository)
-}
-
 // formerTags returns the history entries of the tags that pointed to a manifest, at most maxWalk.
 func (r *rows) formerTags(l Life, d Digest) (values []Value) {
 	prefix := l.key(rangeFormerTag, d)

@@ -21,9 +21,6 @@ func (t *txn) restoreDeleted(l Life, c *metav1.RestoreContent) error {
 	if err := cmp.Or(t.access().checkCanSeeDeleted(identityOf(t.env.GetActor()), t.rights, l), t.checkWritable(l.Repository)); err != nil {
 		return err
 	}
-	if lacksFormerTags(t.system, l) { // revocations depend on keepFormerTags
-		return historyNotIndexed(l.Repository)
-	}
 	t.restoring, t.restoredFrom = true, l
 	t.restoreDescription(l)
 	return t.applyCopyStep(l.Repository, c.GetManifests(), c.GetTags(), func(d Digest) error {

@@ -41,7 +41,11 @@ func newRegionList(a *app) *cobra.Command {
 func (a *app) showRegions(ctx context.Context, timeout time.Duration, failIfLost bool) error {
 	req := &adminv1.ListRegionsRequest{CountLost: timeout == 0 && a.wantsJSON()} // JSON always has the count.
 	for deadline := time.After(timeout); ; {
-		res, err := call(ctx, a, regionService, regionClient.ListRegions, req)
+		regions := regionService
+		if req.GetCountLost() {
+			regions = regions.withTimeout(bulkTimeout)
+		}
+		res, err := call(ctx, a, regions, regionClient.ListRegions, req)
 		retry := timeout > 0 && connect.CodeOf(err) == connect.CodeUnavailable // An election must not end the wait.
 		if err != nil && !retry {
 			return err
