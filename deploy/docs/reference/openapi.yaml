@@ -4183,7 +4183,7 @@ components:
         keptTags:
           type: string
           format: int64
-          description: The number of tags that were written in this registry and are therefore not overwritten.
+          description: The number of tags that were neither overwritten nor deleted, because they were written or may be in use here.
         keys:
           type: string
           format: int64
@@ -10564,7 +10564,7 @@ components:
           description: Raise the time limit of the page from a fraction of a second to some seconds.
         unscanned:
           type: boolean
-          description: List the images whose last scan is missing or failed instead. It cannot be combined with search or severity.
+          description: List the images whose last scan is missing, failed or outdated instead. It cannot be combined with search or severity.
     pontoon.admin.v1.SearchImagesResponse:
       type: object
       properties:
