@@ -53,7 +53,13 @@ func destroyStore(ctx context.Context, c *call) ([]string, error) {
 	if err := emptyDir(c.regionDir(c.Name)); err != nil {
 		return nil, err
 	}
-	if _, err := c.regions().DeclareRegionLost(ctx, &adminv1.DeclareRegionLostRequest{Region: c.Name}); err != nil {
+	lost := &adminv1.DeclareRegionLostRequest{Region: c.Name}
+	_, err := c.regions().DeclareRegionLost(ctx, lost)
+	if err != nil && strings.Contains(err.Error(), "from before a restore") {
+		time.Sleep(2 * time.Second) // The store counts as intact until its next probe.
+		_, err = c.regions().DeclareRegionLost(ctx, lost)
+	}
+	if err != nil {
 		return nil, err
 	}
 	return c.filledRegions(ctx)

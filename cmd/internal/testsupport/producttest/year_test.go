@@ -1,6 +1,7 @@
 package producttest
 
 import (
+	"errors"
 	"flag"
 	"io/fs"
 	"maps"
@@ -101,6 +102,9 @@ func (y *yearWorkload) eachFile(visit func(name string, info fs.FileInfo)) {
 	y.check(filepath.Walk(y.world.Main.Dir, func(path string, info fs.FileInfo, err error) error {
 		if err == nil {
 			visit(strings.TrimPrefix(path, y.world.Main.Dir), info)
+		}
+		if errors.Is(err, fs.ErrNotExist) && path != y.world.Main.Dir { // The running server has deleted it.
+			return nil
 		}
 		return err
 	}))
