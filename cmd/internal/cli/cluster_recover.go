@@ -70,14 +70,13 @@ func (a *app) checkLosses(r *cluster.Recovery, heads outdated.Progress, keepSecr
 	if problem := heads.DescribeLaterChanges("this node's history", end); problem != "" {
 		_, _ = fmt.Fprintf(a.err, "warning: %s\n", problem)
 	}
-	missing := heads.MissingRevocation(system, clock.GetRevokedWallTime())
+	known, possible := heads.MissingRevocation(system, end, clock.GetRevokedWallTime())
 	problem := fmt.Sprintf("this node lacks a change of access at %s, so revoked credentials work again after a recovery",
-		formatWallTime(missing))
-	if missing == 0 {
-		missing = heads.PossibleRevocation(system, end)
+		formatWallTime(known))
+	if known == 0 {
 		problem = "this node lacks changes that may include revocations, so revoked credentials may work again after a recovery"
 	}
-	if missing == 0 {
+	if known == 0 && possible == 0 {
 		verb.Warn(a.err, outdated.RevocationWarnings(system))
 		return nil
 	}

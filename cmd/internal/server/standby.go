@@ -128,7 +128,8 @@ func (r *registry) failoverLosses(ctx context.Context, v *meta.View) (warnings [
 	if lost := heads.DescribeLaterChanges("the replica's log", end); lost != "" {
 		warnings = append(warnings, lost)
 	}
-	return warnings, max(heads.MissingRevocation(system, clock.GetRevokedWallTime()), heads.PossibleRevocation(system, end)), err
+	known, possible := heads.MissingRevocation(system, end, clock.GetRevokedWallTime())
+	return warnings, max(known, possible), err
 }
 
 // standbyConfig returns the configuration of package standby, without the archive.

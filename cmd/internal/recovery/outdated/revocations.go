@@ -45,7 +45,7 @@ func (o ownHistory) firstMissing(h head) int64 {
 	return h.Revoked
 }
 
-// AwaitedRevocation is like MissingRevocation, for the state of a standby. It ignores the revocations of clones.
+// AwaitedRevocation is like MissingFromBackup, for the state of a standby. It ignores the revocations of clones.
 func (p Progress) AwaitedRevocation(v *meta.View) (int64, error) {
 	own, err := historyOf(v)
 	if err != nil {
@@ -68,20 +68,16 @@ func (o ownHistory) awaitedRevocation(heads map[string]head) (last int64) {
 	return max(last, o.missingAccessChange(heads))
 }
 
-// MissingRevocation returns the wall time of the last revocation that a state lacks, or 0. revoked is that of the state's last one.
-func (p Progress) MissingRevocation(system *metav1.System, revoked int64) int64 {
-	return ownHistory{system: system, revoked: revoked}.missingRevocation(p.heads)
-}
-
-// PossibleRevocation returns the wall time of the last change after the end of a state, if the cluster did not yet record which
-// changes are revocations. Otherwise it returns 0.
-func (p Progress) PossibleRevocation(system *metav1.System, end backup.Position) int64 {
+// MissingRevocation returns two wall times, each 0 if there is none. known is the last revocation that a state lacks. possible is the
+// last change after its end, if the cluster did not yet record which changes are revocations. revoked is the state's last revocation.
+func (p Progress) MissingRevocation(system *metav1.System, end backup.Position, revoked int64) (known, possible int64) {
+	known = ownHistory{system: system, revoked: revoked}.missingRevocation(p.heads)
 	// The unapplied log of a stopped node may have finalized the upgrade.
 	isRecorded := system.GetVersion() >= versionOfTimelines || (len(p.Timelines) > 0 && p.Timelines[0].Index <= end.Index)
 	if isRecorded || !p.hasChangesAfter(end) {
-		return 0
+		return known, 0
 	}
-	return p.Changed.Time
+	return known, p.Changed.Time
 }
 
 // IsRevocation reports whether a head shows a revocation with exactly this wall time.

@@ -109,7 +109,7 @@ func TestAnyChangeBeforeFinalizationMayBeARevocation(t *testing.T) {
 		"finalized":            {12, 4, finalizedAt5, 0},
 	} {
 		p := Progress{History: succession.History{Changed: succession.Moment{Index: 9, Time: 900}, Timelines: c.timelines}}
-		if got := p.PossibleRevocation(&metav1.System{Version: c.version}, backup.Position{Index: c.end}); got != c.want {
+		if _, got := p.MissingRevocation(&metav1.System{Version: c.version}, backup.Position{Index: c.end}, 0); got != c.want {
 			t.Errorf("%s: got %d, expected %d", name, got, c.want)
 		}
 	}

@@ -69,7 +69,8 @@ func (o ownHistory) missingAccessChange(heads map[string]head) (last int64) {
 	return last
 }
 
-// MissingFromBackup is like MissingRevocation. Below command version 12, every change of access counts.
+// MissingFromBackup returns the wall time of the last revocation that a backup lacks, or 0. Below command version 12, every change of
+// access counts. Unlike in MissingRevocation, other changes do not.
 func (p Progress) MissingFromBackup(l *backup.Loaded) int64 {
 	own := ownHistory{system: l.System, revoked: l.Revoked}
 	own.Last = succession.Moment{Index: l.Index, Time: l.WallTime}
