@@ -24,6 +24,17 @@ func SubjectOfTag(tag string) Digest {
 	return d
 }
 
+// AttachedTo returns the digest of the image to which one of a manifest's tags attaches the manifest, or "". Unlike
+// SubjectOfTag, it ignores a tag that names the manifest's own digest, which `cosign copy` adds to each image.
+func AttachedTo(digest string, tags ...string) string {
+	for _, tag := range tags {
+		if subject := SubjectOfTag(tag).String(); subject != "" && subject != digest {
+			return subject
+		}
+	}
+	return ""
+}
+
 var fallbackSuffixes = []string{"", ".sig", ".att", ".sbom"}
 
 // tagsOfSubject returns all possible fallback tags of a manifest.

@@ -72,12 +72,7 @@ func (c content) PageURL(path string, more ...string) string {
 }
 
 // SubjectOfTag returns the image to which a fallback tag attaches the manifest with the digest, or "".
-func (content) SubjectOfTag(tag, digest string) string {
-	if subject := meta.SubjectOfTag(tag).String(); subject != digest {
-		return subject
-	}
-	return ""
-}
+func (content) SubjectOfTag(tag, digest string) string { return meta.AttachedTo(digest, tag) }
 
 // deletion is the preview or the result of a deletion.
 type deletion struct {
@@ -102,11 +97,7 @@ func (d *deletion) NeedsTypedName() bool { return d.Permanent || d.RepositoryRes
 // Subject returns the digest of the image that loses a signature or another attachment, or "".
 func (d *deletion) Subject() string {
 	manifest := d.ImageResult.GetManifest()
-	subject := cmp.Or(d.SubjectOfTag(d.Tag, d.Digest), manifest.GetSubject())
-	for _, tag := range manifest.GetTags() {
-		subject = cmp.Or(subject, d.SubjectOfTag(tag, manifest.GetDigest()))
-	}
-	return subject
+	return cmp.Or(meta.AttachedTo(d.Digest, d.Tag), manifest.GetSubject(), meta.AttachedTo(manifest.GetDigest(), manifest.GetTags()...))
 }
 
 // HasPlatforms reports whether the image is an index.

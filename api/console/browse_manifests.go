@@ -41,7 +41,7 @@ func (c *Console) manifests(v *visit) error {
 // KindKey returns the translation key for a well-known manifest type, and otherwise "".
 func (manifestsPage) KindKey(m *adminv1.Manifest) string {
 	// cosign stores signatures as images.
-	if i := slices.IndexFunc(m.GetTags(), func(tag string) bool { return meta.SubjectOfTag(tag) != "" }); i >= 0 {
+	if i := slices.IndexFunc(m.GetTags(), func(tag string) bool { return meta.AttachedTo(m.GetDigest(), tag) != "" }); i >= 0 {
 		if strings.HasSuffix(m.GetTags()[i], ".sig") {
 			return "look.referrer.signature"
 		}

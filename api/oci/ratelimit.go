@@ -2,7 +2,6 @@ package oci
 
 import (
 	"net/http"
-	"slices"
 
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 
@@ -100,7 +99,7 @@ func partOfReferrer(v *meta.View, repository string, d meta.Digest) (bool, error
 	return false, nil
 }
 
-// isReferrer reports whether d is a manifest with a subject, or has a tag that encodes a subject.
+// isReferrer reports whether d is a manifest with a subject, or has another manifest's fallback tag.
 func isReferrer(v *meta.View, repository string, d meta.Digest) (bool, error) {
 	m, err := v.Manifest(repository, d)
 	if meta.KindOf(err) == metav1.Kind_KIND_UNKNOWN {
@@ -110,5 +109,5 @@ func isReferrer(v *meta.View, repository string, d meta.Digest) (bool, error) {
 		return err == nil, err
 	}
 	tags, err := v.TagsOf(repository, d, maxAncestors)
-	return slices.ContainsFunc(tags, func(tag string) bool { return meta.SubjectOfTag(tag) != "" }), err
+	return meta.AttachedTo(d.String(), tags...) != "", err
 }

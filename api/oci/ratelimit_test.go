@@ -35,6 +35,8 @@ func TestRateLimitExemptsReferrersAndOpenUploads(t *testing.T) {
 	cosigns := r.putManifest("a", fallback+".sig", r.image("a", nil, signature))
 	child := r.putManifest("a", "child", r.image("a", nil, listed))
 	r.putManifest("a", fallback, r.index(child))
+	copied := r.image("c", nil, layer)
+	r.putManifest("c", strings.Replace(r.putManifest("c", "v1", copied), ":", "-", 1), copied) // as `cosign copy` does
 	r.pushBlob("b", bundle)
 	upload := r.begin("a")
 
@@ -50,6 +52,7 @@ func TestRateLimitExemptsReferrersAndOpenUploads(t *testing.T) {
 		t.Errorf("%d of these were counted", n)
 	}
 	for _, request := range []string{"GET _catalog", "GET a/tags/list", "GET a/manifests/v1", "GET a/manifests/" + image, "GET a/manifests/none",
+		"GET c/manifests/v1", "GET c/blobs/" + sha(layer),
 		"GET a/blobs/" + sha(layer), "GET b/blobs/" + sha(bundle), "POST a/blobs/uploads/", "DELETE a/manifests/" + referrer} {
 		method, path, _ := strings.Cut(request, " ")
 		if p := r.wantError(r.do(method, "/v2/"+path, nil), 429, "TOOMANYREQUESTS"); p.Header.Get("Retry-After") != "7" {

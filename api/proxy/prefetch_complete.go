@@ -119,14 +119,14 @@ func (f *fetcher) prefetchAttachment(ctx context.Context, d meta.Digest) error {
 	return f.prefetchLayers(ctx, d)
 }
 
-// isAttachment reports whether a manifest is a referrer, or has a fallback or cosign tag.
+// isAttachment reports whether a manifest is a referrer, or has another manifest's fallback or cosign tag.
 func (f *fetcher) isAttachment(ctx context.Context, d meta.Digest, row *metav1.Manifest) bool {
 	var tags []string
 	_ = f.viewLocal(ctx, func(v *meta.View) (err error) { // after an error it is treated as an image
 		tags, err = v.TagsOf(f.from.Repository, d, maxPrefetched)
 		return err
 	})
-	return len(row.GetSubject()) > 0 || slices.ContainsFunc(tags, func(tag string) bool { return meta.SubjectOfTag(tag) != "" })
+	return len(row.GetSubject()) > 0 || meta.AttachedTo(d.String(), tags...) != ""
 }
 
 // lacksList reports whether the referrers of a manifest, or the tags if subject is empty, can be recorded and are not.

@@ -99,6 +99,16 @@ func TestAnotherClientFindsAttestationsAndSignaturesOffline(t *testing.T) {
 	})
 }
 
+func TestASelfTaggedImageHasItsSignatureOffline(t *testing.T) {
+	run(t, func(w *testCluster) {
+		image := w.up.AddImage("app", "v1", []byte("layer"))
+		w.up.AddManifest("app", "sha256-"+image.Digest.Encoded(), image.MediaType, image.Body)
+		w.signWithCosign(image.Descriptor)
+		w.nodes[0].get(attachedTag(image.Descriptor, ""))
+		w.goOffline().get(attachedTag(image.Descriptor, ".sig"))
+	})
+}
+
 func TestOnlyAContainerRuntimePullsWithHead(t *testing.T) {
 	run(t, func(w *testCluster) {
 		images := w.addPlatforms("amd64", "arm64", "s390x")

@@ -76,11 +76,7 @@ func writeDeletedTag(w io.Writer, action, repository string, res *adminv1.Remove
 
 // warnOfDeletedAttachment prints a warning if a subject or a fallback tag attaches the deleted content to an image.
 func warnOfDeletedAttachment(w io.Writer, repository, digest, subject string, tags ...string) {
-	for _, tag := range tags {
-		if named := meta.SubjectOfTag(tag).String(); named != digest {
-			subject = cmp.Or(subject, named)
-		}
-	}
+	subject = cmp.Or(subject, meta.AttachedTo(digest, tags...))
 	if subject != "" {
 		verb.Warn(w, []string{"this is a signature or another attachment of an image. If a policy requires it, pulls of that image " +
 			"can be denied after the deletion: see `pontoon policy explain " + repository + "@" + subject + "`"})
