@@ -21,22 +21,11 @@ const UnknownLine = "unknown"
 // FileUnset follows the line in a removal if the node has no htpasswd file any more. That does not show that the user has left.
 const FileUnset = "-unset"
 
-// userDeleted is the source of a removal whose user was deleted or moved afterwards.
-const userDeleted = "deleted"
+const htpasswdRecords, htpasswdRemovals = "htpasswd file", "htpasswd removal"
 
-const htpasswdRecords, removedLines = "htpasswd file", "removed line"
-
-// lastRemovalKey returns the key of a Secret with the last removed line of a name, the nodes that recorded it, and the epoch as its
-// description. Its source is FileUnset, userDeleted or empty. The row outlasts the user, because old copies of the file do.
-// The lines that the other nodes had at that time follow the removed line, separated by spaces, because salts can differ.
-// They may also belong to a namesake, so they do not end the removal.
-func lastRemovalKey(subject string) []byte {
-	return addName(nameKey(nil, rangeExternalID, "last removal"), subject)
-}
-
-// removedLineKey returns the key of a Secret with the removed line for which the roles of a name are reserved.
-func removedLineKey(subject string) []byte {
-	return addName(nameKey(nil, rangeExternalID, removedLines), subject)
+// removalKey returns the key of a name's HtpasswdRemoval.
+func removalKey(subject string) []byte {
+	return addName(nameKey(nil, rangeExternalID, htpasswdRemovals), subject)
 }
 
 // htpasswdUserKey returns the prefix of a user's records. Each adds a node's name, and holds a SecretName with the line's
@@ -84,26 +73,20 @@ func (v *View) UnrecordedHtpasswdUsers(members []string) (map[string]string, err
 }
 
 // RemovedLine returns the removed line for which the roles of a name are reserved, or "". It leaves a store error to View.Err.
-func (a Access) RemovedLine(subject string) string {
-	return lookup[metav1.Secret](a.r, removedLineKey(subject)).GetRemovedLine()
-}
+func (a Access) RemovedLine(subject string) string { return a.lastRemoval(subject).GetReservedLine() }
 
 // LastRemovedLine is like RemovedLine, but also returns the line of a user who had no roles or was deleted.
 func (a Access) LastRemovedLine(subject string) string {
-	return cmp.Or(a.RemovedLine(subject), cmp.Or(a.linesOfLastRemoval(subject)...))
+	return cmp.Or(a.RemovedLine(subject), cmp.Or(a.lastRemoval(subject).GetLines()...))
 }
 
-func (a Access) lastRemoval(subject string) *metav1.Secret {
-	return lookup[metav1.Secret](a.r, lastRemovalKey(subject))
-}
-
-func (a Access) linesOfLastRemoval(subject string) []string {
-	return strings.Fields(a.lastRemoval(subject).GetRemovedLine())
+func (a Access) lastRemoval(subject string) *metav1.HtpasswdRemoval {
+	return lookup[metav1.HtpasswdRemoval](a.r, removalKey(subject))
 }
 
 // IsRemovedLine reports whether a line is the LastRemovedLine, or the line that another node had at the removal.
 func (a Access) IsRemovedLine(subject, line string) bool {
-	return line == a.LastRemovedLine(subject) || slices.Contains(a.linesOfLastRemoval(subject), line)
+	return line == a.LastRemovedLine(subject) || slices.Contains(a.lastRemoval(subject).GetLines(), line)
 }
 
 // recordedLines returns the distinct lines that the nodes have recorded for a user, sorted.
@@ -114,9 +97,11 @@ func (a Access) recordedLines(subject string) []string {
 
 // ReservedHtpasswdNames returns the subjects that have a RemovedLine and roles. It leaves a store error to View.Err.
 func (a Access) ReservedHtpasswdNames() (subjects []string) {
-	prefix := nameKey(nil, rangeExternalID, removedLines)
-	a.r.scan(prefix, nil, func(k, _ []byte) bool {
-		if subject, _ := cutName(k[len(prefix):]); a.rules.Names(subject) {
+	prefix := nameKey(nil, rangeExternalID, htpasswdRemovals)
+	a.r.scan(prefix, nil, func(k, value []byte) bool {
+		subject, _ := cutName(k[len(prefix):])
+		row := &metav1.HtpasswdRemoval{}
+		if a.r.decode(k, value, row) && row.GetReservedLine() != "" && a.rules.Names(subject) {
 			subjects = append(subjects, subject)
 		}
 		return true
@@ -127,7 +112,7 @@ func (a Access) ReservedHtpasswdNames() (subjects []string) {
 // UnsetLine returns the LastRemovedLine of a user who was in the file until it was removed from the configuration, and has not been
 // imported, moved or deleted since. Otherwise it returns "". It leaves a store error to View.Err.
 func (a Access) UnsetLine(subject string) string {
-	wasUnset := a.lastRemoval(subject).GetSource() == FileUnset
+	wasUnset := a.lastRemoval(subject).GetFileUnset()
 	if !wasUnset || a.IgnoresHtpasswd(subject) || len(a.htpasswdLines(subject)) == 0 || a.hasHtpasswdLine(subject) {
 		return ""
 	}
@@ -161,10 +146,10 @@ func (a Access) RejectsLine(subject, node, line string) bool {
 		return !a.hasHtpasswdLine(subject) && !a.usedBeforeUpgrade(subject, line)
 	}
 	last, own := a.lastRemoval(subject), a.HtpasswdLine(subject, node)
-	isOtherSite := node == "" || last.GetDescription() != a.system.GetEpoch()
+	isOtherSite := node == "" || last.GetEpoch() != a.system.GetEpoch()
 	if a.IsRemovedLine(subject, line) { // A new node or another site may have an old copy of the file.
 		knowsUser := slices.Contains(last.GetNodes(), node) || a.r.has(addName(htpasswdUserKey(subject), node))
-		hasSuccessor := last.GetSource() == userDeleted && a.hasHtpasswdLine(subject)
+		hasSuccessor := last.GetUserDeleted() && a.hasHtpasswdLine(subject)
 		if !knowsUser || isOtherSite || hasSuccessor {
 			return true
 		}
@@ -217,23 +202,21 @@ func (t accounts) noteHtpasswdUser(c *metav1.NotePassword) {
 		return // a rejected line must not replace the records of the name's user
 	case c.GetRemoved():
 		row.Id = ""
-		lines := access.linesOfLastRemoval(subject)
+		last := access.lastRemoval(subject)
+		if isRepeated && last.GetUserDeleted() && access.HtpasswdLine(subject, node) == "" {
+			return // an old copy of the file was corrected
+		}
+		lines := slices.Clone(last.GetLines())
 		if !slices.Contains(lines, line) {
 			isOfEarlierUser := func(other string) bool { return access.IsRemovedLine(subject, other) }
 			lines = append([]string{line}, slices.DeleteFunc(access.recordedLines(subject), isOfEarlierUser)...)
 		}
-		removal := &metav1.Secret{RemovedLine: strings.Join(slices.Compact(lines), " "), Nodes: []string{node}}
-		source := access.lastRemoval(subject).GetSource()
-		if isRepeated && source == userDeleted && access.HtpasswdLine(subject, node) == "" {
-			return // an old copy of the file was corrected
-		}
-		if unset && (isRepeated || access.RemovedLine(subject) != "") {
-			removal.Source = source
-		} else if unset && line != UnknownLine {
-			removal.Source = FileUnset
-		}
-		if access.RemovedLine(subject) == "" {
-			t.tx.put(removedLineKey(subject), &metav1.Secret{RemovedLine: lines[0]})
+		reserved := last.GetReservedLine()
+		removal := &metav1.HtpasswdRemoval{ReservedLine: cmp.Or(reserved, lines[0]), Lines: slices.Compact(lines), Nodes: []string{node}}
+		if unset && (isRepeated || reserved != "") {
+			removal.FileUnset, removal.UserDeleted = last.GetFileUnset(), last.GetUserDeleted()
+		} else {
+			removal.FileUnset = unset && line != UnknownLine
 		}
 		t.suspendLine(subject, removal, t.tx.index)
 	case access.NeedsLineRecord(subject, node, line):
@@ -248,13 +231,12 @@ func (t accounts) noteHtpasswdUser(c *metav1.NotePassword) {
 }
 
 // suspendLine records a removal, and ties the personal tokens from up to a log index to its first line.
-func (t accounts) suspendLine(subject string, removal *metav1.Secret, index uint64) {
-	removal.Description = t.tx.system.GetEpoch()
-	t.tx.put(lastRemovalKey(subject), removal)
-	line, _, _ := strings.Cut(removal.GetRemovedLine(), " ")
+func (t accounts) suspendLine(subject string, removal *metav1.HtpasswdRemoval, index uint64) {
+	removal.Epoch = t.tx.system.GetEpoch()
+	t.tx.put(removalKey(subject), removal)
 	for _, s := range t.secretsOf(subject) {
 		if !s.Password() && s.GetSource() == "" && s.GetRemovedLine() == "" && s.GetCreated().GetIndex() <= index {
-			s.RemovedLine, s.Nodes = line, removal.GetNodes()
+			s.RemovedLine, s.Nodes = removal.GetLines()[0], removal.GetNodes()
 			t.tx.put(secretKey(nil, subject, s.ID), s.Secret)
 		}
 	}
@@ -264,12 +246,12 @@ func (t accounts) suspendLine(subject string, removal *metav1.Secret, index uint
 func (t accounts) resumeLine(subject, line string) {
 	access := t.tx.access()
 	if line == access.LastRemovedLine(subject) {
-		t.releaseRemovedLine(subject)
-		t.tx.del(lastRemovalKey(subject))
+		t.tx.del(removalKey(subject))
 	} else if access.IsRemovedLine(subject, line) { // the line belongs to the name's next user
 		last := proto.CloneOf(access.lastRemoval(subject))
-		last.RemovedLine = strings.ReplaceAll(last.GetRemovedLine(), " "+line, "")
-		t.tx.put(lastRemovalKey(subject), last)
+		others := slices.DeleteFunc(last.GetLines()[1:], func(other string) bool { return other == line })
+		last.Lines = slices.Concat(last.GetLines()[:1], others)
+		t.tx.put(removalKey(subject), last)
 	}
 	for _, s := range t.secretsOf(subject) {
 		if s.GetRemovedLine() == line {
@@ -281,7 +263,7 @@ func (t accounts) resumeLine(subject, line string) {
 
 // confirmLine is like resumeLine, but the lines of a deleted user stay removed.
 func (t accounts) confirmLine(subject, line string) {
-	if t.tx.access().lastRemoval(subject).GetSource() == userDeleted {
+	if t.tx.access().lastRemoval(subject).GetUserDeleted() {
 		t.freeRemovedName(subject)
 	} else {
 		t.resumeLine(subject, line)
@@ -294,17 +276,18 @@ func (t accounts) freeRemovedName(subject string) {
 	if last == nil {
 		return
 	}
-	if last.GetDescription() != epoch {
+	if last.GetEpoch() != epoch {
 		last.Nodes = nil
 	}
-	last.Source, last.Description = userDeleted, epoch
-	t.tx.put(lastRemovalKey(subject), last)
+	last.UserDeleted, last.FileUnset, last.Epoch = true, false, epoch
+	t.tx.put(removalKey(subject), last)
 }
 
 // releaseRemovedLine lets any line of a name have its roles.
 func (t accounts) releaseRemovedLine(subject string) {
-	if key := removedLineKey(subject); t.tx.has(key) {
-		t.tx.del(key)
+	if last := proto.CloneOf(t.tx.access().lastRemoval(subject)); last.GetReservedLine() != "" {
+		last.ReservedLine = ""
+		t.tx.put(removalKey(subject), last)
 	}
 }
 

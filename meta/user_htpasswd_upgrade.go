@@ -107,11 +107,13 @@ func (v *View) namesOfRemovedLines(int64) (subjects []string) {
 
 // convertMarkers replaces the markers with removals.
 func (t accounts) convertMarkers() {
-	for _, s := range t.tx.access().secretsWhere("", func(s SecretItem) bool { return s.MarkedLine() != "" }) {
-		if access := t.tx.access(); access.roleMarker(s.Subject).ID == s.ID && !access.hasUser(s.Subject) {
-			t.tx.put(removedLineKey(s.Subject), &metav1.Secret{RemovedLine: s.MarkedLine()})
+	access := t.tx.access()
+	for _, s := range access.secretsWhere("", func(s SecretItem) bool { return s.MarkedLine() != "" }) {
+		row := &metav1.HtpasswdRemoval{ReservedLine: access.RemovedLine(s.Subject), Lines: []string{s.MarkedLine()}, Nodes: s.GetNodes()}
+		if access.roleMarker(s.Subject).ID == s.ID && !access.hasUser(s.Subject) {
+			row.ReservedLine = s.MarkedLine()
 		}
-		t.suspendLine(s.Subject, &metav1.Secret{RemovedLine: s.MarkedLine(), Nodes: s.GetNodes()}, s.GetCreated().GetIndex())
+		t.suspendLine(s.Subject, row, s.GetCreated().GetIndex())
 		t.tx.del(secretKey(nil, s.Subject, s.ID))
 	}
 }

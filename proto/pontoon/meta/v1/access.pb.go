@@ -1262,6 +1262,95 @@ func (x *NotePassword) GetRemoved() bool {
 	return false
 }
 
+// HtpasswdRemoval is a name's last removal from an htpasswd file. It outlasts the user, as old copies of the file do. Since version 12.
+type HtpasswdRemoval struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The line for which the name's roles are reserved, if any. It may be from an earlier removal.
+	ReservedLine string `protobuf:"bytes,1,opt,name=reserved_line,json=reservedLine,proto3" json:"reserved_line,omitempty"`
+	// The removed line, then the other nodes' lines, whose salts can differ. Those may be a namesake's, so they do not end the removal.
+	Lines []string `protobuf:"bytes,2,rep,name=lines,proto3" json:"lines,omitempty"`
+	// The nodes that recorded the removal, and the epoch of their site.
+	Nodes []string `protobuf:"bytes,3,rep,name=nodes,proto3" json:"nodes,omitempty"`
+	Epoch string   `protobuf:"bytes,4,opt,name=epoch,proto3" json:"epoch,omitempty"`
+	// At most one is true: the file was removed from the configuration, or the user was deleted or moved afterwards.
+	FileUnset     bool `protobuf:"varint,5,opt,name=file_unset,json=fileUnset,proto3" json:"file_unset,omitempty"`
+	UserDeleted   bool `protobuf:"varint,6,opt,name=user_deleted,json=userDeleted,proto3" json:"user_deleted,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *HtpasswdRemoval) Reset() {
+	*x = HtpasswdRemoval{}
+	mi := &file_pontoon_meta_v1_access_proto_msgTypes[17]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *HtpasswdRemoval) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*HtpasswdRemoval) ProtoMessage() {}
+
+func (x *HtpasswdRemoval) ProtoReflect() protoreflect.Message {
+	mi := &file_pontoon_meta_v1_access_proto_msgTypes[17]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use HtpasswdRemoval.ProtoReflect.Descriptor instead.
+func (*HtpasswdRemoval) Descriptor() ([]byte, []int) {
+	return file_pontoon_meta_v1_access_proto_rawDescGZIP(), []int{17}
+}
+
+func (x *HtpasswdRemoval) GetReservedLine() string {
+	if x != nil {
+		return x.ReservedLine
+	}
+	return ""
+}
+
+func (x *HtpasswdRemoval) GetLines() []string {
+	if x != nil {
+		return x.Lines
+	}
+	return nil
+}
+
+func (x *HtpasswdRemoval) GetNodes() []string {
+	if x != nil {
+		return x.Nodes
+	}
+	return nil
+}
+
+func (x *HtpasswdRemoval) GetEpoch() string {
+	if x != nil {
+		return x.Epoch
+	}
+	return ""
+}
+
+func (x *HtpasswdRemoval) GetFileUnset() bool {
+	if x != nil {
+		return x.FileUnset
+	}
+	return false
+}
+
+func (x *HtpasswdRemoval) GetUserDeleted() bool {
+	if x != nil {
+		return x.UserDeleted
+	}
+	return false
+}
+
 // NoteUses records the recent use of up to 1,000 secrets. An entry without an ID refers to the password of an Account.
 type NoteUses struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1272,7 +1361,7 @@ type NoteUses struct {
 
 func (x *NoteUses) Reset() {
 	*x = NoteUses{}
-	mi := &file_pontoon_meta_v1_access_proto_msgTypes[17]
+	mi := &file_pontoon_meta_v1_access_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1284,7 +1373,7 @@ func (x *NoteUses) String() string {
 func (*NoteUses) ProtoMessage() {}
 
 func (x *NoteUses) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_access_proto_msgTypes[17]
+	mi := &file_pontoon_meta_v1_access_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1297,7 +1386,7 @@ func (x *NoteUses) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NoteUses.ProtoReflect.Descriptor instead.
 func (*NoteUses) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_access_proto_rawDescGZIP(), []int{17}
+	return file_pontoon_meta_v1_access_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *NoteUses) GetSecrets() []*SecretName {
@@ -1317,7 +1406,7 @@ type SecretName struct {
 
 func (x *SecretName) Reset() {
 	*x = SecretName{}
-	mi := &file_pontoon_meta_v1_access_proto_msgTypes[18]
+	mi := &file_pontoon_meta_v1_access_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1329,7 +1418,7 @@ func (x *SecretName) String() string {
 func (*SecretName) ProtoMessage() {}
 
 func (x *SecretName) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_access_proto_msgTypes[18]
+	mi := &file_pontoon_meta_v1_access_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1342,7 +1431,7 @@ func (x *SecretName) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SecretName.ProtoReflect.Descriptor instead.
 func (*SecretName) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_access_proto_rawDescGZIP(), []int{18}
+	return file_pontoon_meta_v1_access_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *SecretName) GetSubject() string {
@@ -1460,7 +1549,15 @@ const file_pontoon_meta_v1_access_proto_rawDesc = "" +
 	"\x02id\x18\x02 \x01(\tR\x02id\x12\x1d\n" +
 	"\aremoved\x18\x03 \x01(\bH\x00R\aremoved\x88\x01\x01B\n" +
 	"\n" +
-	"\b_removed\"A\n" +
+	"\b_removed\"\xba\x01\n" +
+	"\x0fHtpasswdRemoval\x12#\n" +
+	"\rreserved_line\x18\x01 \x01(\tR\freservedLine\x12\x14\n" +
+	"\x05lines\x18\x02 \x03(\tR\x05lines\x12\x14\n" +
+	"\x05nodes\x18\x03 \x03(\tR\x05nodes\x12\x14\n" +
+	"\x05epoch\x18\x04 \x01(\tR\x05epoch\x12\x1d\n" +
+	"\n" +
+	"file_unset\x18\x05 \x01(\bR\tfileUnset\x12!\n" +
+	"\fuser_deleted\x18\x06 \x01(\bR\vuserDeleted\"A\n" +
 	"\bNoteUses\x125\n" +
 	"\asecrets\x18\x01 \x03(\v2\x1b.pontoon.meta.v1.SecretNameR\asecrets\"6\n" +
 	"\n" +
@@ -1480,44 +1577,45 @@ func file_pontoon_meta_v1_access_proto_rawDescGZIP() []byte {
 	return file_pontoon_meta_v1_access_proto_rawDescData
 }
 
-var file_pontoon_meta_v1_access_proto_msgTypes = make([]protoimpl.MessageInfo, 19)
+var file_pontoon_meta_v1_access_proto_msgTypes = make([]protoimpl.MessageInfo, 20)
 var file_pontoon_meta_v1_access_proto_goTypes = []any{
-	(*Policy)(nil),         // 0: pontoon.meta.v1.Policy
-	(*Group)(nil),          // 1: pontoon.meta.v1.Group
-	(*Rule)(nil),           // 2: pontoon.meta.v1.Rule
-	(*Protection)(nil),     // 3: pontoon.meta.v1.Protection
-	(*Robot)(nil),          // 4: pontoon.meta.v1.Robot
-	(*Trust)(nil),          // 5: pontoon.meta.v1.Trust
-	(*Claim)(nil),          // 6: pontoon.meta.v1.Claim
-	(*PolicyHistory)(nil),  // 7: pontoon.meta.v1.PolicyHistory
-	(*Disabled)(nil),       // 8: pontoon.meta.v1.Disabled
-	(*Secret)(nil),         // 9: pontoon.meta.v1.Secret
-	(*Limit)(nil),          // 10: pontoon.meta.v1.Limit
-	(*Tombstone)(nil),      // 11: pontoon.meta.v1.Tombstone
-	(*ApplyPolicy)(nil),    // 12: pontoon.meta.v1.ApplyPolicy
-	(*IssueSecret)(nil),    // 13: pontoon.meta.v1.IssueSecret
-	(*RevokeSecret)(nil),   // 14: pontoon.meta.v1.RevokeSecret
-	(*DisableSubject)(nil), // 15: pontoon.meta.v1.DisableSubject
-	(*NotePassword)(nil),   // 16: pontoon.meta.v1.NotePassword
-	(*NoteUses)(nil),       // 17: pontoon.meta.v1.NoteUses
-	(*SecretName)(nil),     // 18: pontoon.meta.v1.SecretName
-	(*Stamp)(nil),          // 19: pontoon.meta.v1.Stamp
+	(*Policy)(nil),          // 0: pontoon.meta.v1.Policy
+	(*Group)(nil),           // 1: pontoon.meta.v1.Group
+	(*Rule)(nil),            // 2: pontoon.meta.v1.Rule
+	(*Protection)(nil),      // 3: pontoon.meta.v1.Protection
+	(*Robot)(nil),           // 4: pontoon.meta.v1.Robot
+	(*Trust)(nil),           // 5: pontoon.meta.v1.Trust
+	(*Claim)(nil),           // 6: pontoon.meta.v1.Claim
+	(*PolicyHistory)(nil),   // 7: pontoon.meta.v1.PolicyHistory
+	(*Disabled)(nil),        // 8: pontoon.meta.v1.Disabled
+	(*Secret)(nil),          // 9: pontoon.meta.v1.Secret
+	(*Limit)(nil),           // 10: pontoon.meta.v1.Limit
+	(*Tombstone)(nil),       // 11: pontoon.meta.v1.Tombstone
+	(*ApplyPolicy)(nil),     // 12: pontoon.meta.v1.ApplyPolicy
+	(*IssueSecret)(nil),     // 13: pontoon.meta.v1.IssueSecret
+	(*RevokeSecret)(nil),    // 14: pontoon.meta.v1.RevokeSecret
+	(*DisableSubject)(nil),  // 15: pontoon.meta.v1.DisableSubject
+	(*NotePassword)(nil),    // 16: pontoon.meta.v1.NotePassword
+	(*HtpasswdRemoval)(nil), // 17: pontoon.meta.v1.HtpasswdRemoval
+	(*NoteUses)(nil),        // 18: pontoon.meta.v1.NoteUses
+	(*SecretName)(nil),      // 19: pontoon.meta.v1.SecretName
+	(*Stamp)(nil),           // 20: pontoon.meta.v1.Stamp
 }
 var file_pontoon_meta_v1_access_proto_depIdxs = []int32{
 	1,  // 0: pontoon.meta.v1.Policy.groups:type_name -> pontoon.meta.v1.Group
 	2,  // 1: pontoon.meta.v1.Policy.rules:type_name -> pontoon.meta.v1.Rule
 	3,  // 2: pontoon.meta.v1.Policy.protections:type_name -> pontoon.meta.v1.Protection
 	4,  // 3: pontoon.meta.v1.Policy.robots:type_name -> pontoon.meta.v1.Robot
-	19, // 4: pontoon.meta.v1.Policy.applied:type_name -> pontoon.meta.v1.Stamp
+	20, // 4: pontoon.meta.v1.Policy.applied:type_name -> pontoon.meta.v1.Stamp
 	5,  // 5: pontoon.meta.v1.Robot.trust:type_name -> pontoon.meta.v1.Trust
 	6,  // 6: pontoon.meta.v1.Trust.claims:type_name -> pontoon.meta.v1.Claim
-	19, // 7: pontoon.meta.v1.Disabled.since:type_name -> pontoon.meta.v1.Stamp
+	20, // 7: pontoon.meta.v1.Disabled.since:type_name -> pontoon.meta.v1.Stamp
 	10, // 8: pontoon.meta.v1.Secret.limit:type_name -> pontoon.meta.v1.Limit
-	19, // 9: pontoon.meta.v1.Secret.created:type_name -> pontoon.meta.v1.Stamp
-	19, // 10: pontoon.meta.v1.Secret.revoked:type_name -> pontoon.meta.v1.Stamp
+	20, // 9: pontoon.meta.v1.Secret.created:type_name -> pontoon.meta.v1.Stamp
+	20, // 10: pontoon.meta.v1.Secret.revoked:type_name -> pontoon.meta.v1.Stamp
 	0,  // 11: pontoon.meta.v1.ApplyPolicy.policy:type_name -> pontoon.meta.v1.Policy
 	9,  // 12: pontoon.meta.v1.IssueSecret.secret:type_name -> pontoon.meta.v1.Secret
-	18, // 13: pontoon.meta.v1.NoteUses.secrets:type_name -> pontoon.meta.v1.SecretName
+	19, // 13: pontoon.meta.v1.NoteUses.secrets:type_name -> pontoon.meta.v1.SecretName
 	14, // [14:14] is the sub-list for method output_type
 	14, // [14:14] is the sub-list for method input_type
 	14, // [14:14] is the sub-list for extension type_name
@@ -1539,7 +1637,7 @@ func file_pontoon_meta_v1_access_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pontoon_meta_v1_access_proto_rawDesc), len(file_pontoon_meta_v1_access_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   19,
+			NumMessages:   20,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
