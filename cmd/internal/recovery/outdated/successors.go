@@ -58,20 +58,21 @@ func (o ownHistory) missedRevocationOf(h head) bool {
 		return false
 	}
 	missed := func(revoked int64) bool {
-		since, stopped := o.wasStopped(max(restored, revoked-int64(minOutage)), revoked)
+		since, until := o.outageAt(revoked)
+		stopped := since < revoked && (since < restored || until-since > int64(minOutage))
 		lastUsed := min(since, o.Changed.Time) // A change after the outage must not hide the revocation.
 		return stopped && lastUsed <= restored+int64(maxOverlap)
 	}
 	return missed(h.Revoked) || slices.ContainsFunc(h.FirstRevoked, missed)
 }
 
-// wasStopped reports whether the cluster had no leader between two wall times, and since when. That is assumed after its last entry,
-// because examine confirms a finding with a new entry.
-func (o ownHistory) wasStopped(from, to int64) (since int64, stopped bool) {
+// outageAt returns the period without a leader around a wall time. If there was a leader, since is not before that time.
+// An outage is assumed after the last entry, because examine confirms a finding with a new entry.
+func (o ownHistory) outageAt(at int64) (since, until int64) {
 	for _, t := range o.Timelines {
-		if t.Previous < from && to < t.Time {
-			return t.Previous, true
+		if t.Previous < at && at < t.Time {
+			return t.Previous, t.Time
 		}
 	}
-	return o.Last.Time, o.Last.Time < from
+	return o.Last.Time, at
 }

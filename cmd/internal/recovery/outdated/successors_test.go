@@ -12,6 +12,7 @@ func TestOnlyARevocationDuringAnOutageShowsACanceledRestore(t *testing.T) {
 	const minute = int64(time.Minute)
 	own := ownHistory{system: &metav1.System{ClusterId: "own", Incarnation: 1}}
 	own.Timelines = []succession.Timeline{{Previous: 100 * minute, Moment: succession.Moment{Time: 200 * minute}}}
+	own.Timelines = append(own.Timelines, succession.Timeline{Previous: 220 * minute, Moment: succession.Moment{Time: 225 * minute}})
 	own.Last.Time = 300 * minute
 	for name, c := range map[string]struct {
 		source            string
@@ -22,7 +23,8 @@ func TestOnlyARevocationDuringAnOutageShowsACanceledRestore(t *testing.T) {
 		"restored before the switch": {"own", 50, 150, true},
 		"without a revocation":       {"own", 101, 0, false},
 		"a drill":                    {"own", 50, 60, false},
-		"a drill during a restart":   {"own", 50, 102, false},
+		"a drill during a restart":   {"own", 50, 222, false},
+		"revoked at the switch":      {"own", 50, 102, true},
 		"revoked after the return":   {"own", 150, 250, false},
 		"of another cluster":         {"other", 101, 102, false},
 	} {
