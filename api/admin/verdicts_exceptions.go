@@ -138,21 +138,22 @@ func (v callerView) warnOfIndexes(pattern string, platform meta.Digest) (warning
 	repositories, _ := v.RepositoriesWithUnder(platform, repoPattern(pattern).prefix(), maxSearched) // the view keeps storage errors
 	if !strings.Contains(pattern, "*") {
 		repositories = []string{pattern}
-	} else if len(repositories) == maxSearched {
-		warnings = []string{"not all repositories were searched for indexes that list this image: " +
-			"revoke the indexes in `pontoon policy status --failing` too, or hosts with a local copy can still start the image"}
 	}
 	for _, repository := range repositories {
 		if !policy.Covers([]string{pattern}, repository) || !v.rights.Allows(policy.Pull, repository) {
 			continue
 		}
-		indexes, _ := v.Users(repository, platform, maxNamesInMessage)
+		indexes, _ := v.Users(repository, platform, maxNamesInMessage+1)
 		for _, index := range indexes {
 			if index != platform && len(warnings) < maxNamesInMessage {
 				warnings = append(warnings, "the index "+repository+"@"+index.String()+
 					" lists this image: if it has other platforms, revoke it too, or hosts with a local copy can still start the image")
 			}
 		}
+	}
+	if len(repositories) == maxSearched || len(warnings) == maxNamesInMessage {
+		warnings = append(warnings, "more indexes may list this image: "+
+			"revoke the indexes in `pontoon policy status --failing` too, or hosts with a local copy can still start the image")
 	}
 	return warnings
 }
