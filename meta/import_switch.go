@@ -54,3 +54,13 @@ func (s Seen) ReplicatedTo(remote, repository string) (found, complete bool, _ e
 	complete = s.v.system.GetVersion() >= version12 && !s.v.has(recordedSinceKey(s.store)) && s.v.canRecordRule(s.store)
 	return policy.Covers(patterns, repository), complete, s.v.err
 }
+
+// WasPulled reports whether a client has pulled a manifest of a repository from this registry. It leaves a store error to View.Err.
+func (s Seen) WasPulled(repository string) (pulled bool) {
+	row := &metav1.Pulls{}
+	s.v.scan(nameKey(nil, rangePulls, repository), nil, func(k, value []byte) bool {
+		pulled = s.v.decode(k, value, row) && row.GetCount() > 0 // Imported pulls have no count.
+		return !pulled
+	})
+	return pulled
+}

@@ -93,14 +93,17 @@ func (r *repository) loadSeen(ctx context.Context) error {
 }
 
 // detectSwitch sets r.switched if the store's migration has begun, or if the repository has had a rule that pushes to the old Harbor.
+// A pull from Pontoon counts too, because Harbor's retention cannot see it.
 func (r *repository) detectSwitch(v *meta.View) error {
 	stores, err := v.AdoptedStores()
 	r.switched = slices.ContainsFunc(stores, func(s meta.Adopted) bool { return s.Name == r.req.GetStore() && s.IsSettling })
 	if err != nil || r.switched || r.harbor == nil {
 		return err
 	}
-	found, complete, err := v.Seen(r.req.GetStore()).ReplicatedTo(r.req.GetHarbor(), r.name)
-	r.switched, r.switchUnknown = found, !complete
+	seen := v.Seen(r.req.GetStore())
+	pulled := seen.WasPulled(r.name)
+	found, complete, err := seen.ReplicatedTo(r.req.GetHarbor(), r.name)
+	r.switched, r.switchUnknown = found || pulled, !complete
 	return err
 }
 

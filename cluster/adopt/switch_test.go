@@ -33,16 +33,18 @@ func TestPassDeletesNoTagsAfterTheSwitch(t *testing.T) {
 	s.pass(fromHarbor+" delete_tags: true", "deleted_tags: 1")
 }
 
-func TestPassDeletesNoTagThatWasPulledHere(t *testing.T) {
+func TestPassDeletesNoTagsAfterAPullFromPontoon(t *testing.T) {
 	s := newFixture(t)
 	pulled := &harborArtifact{body: s.image(app, "", "1"), tags: []string{"v1"}}
 	unused := &harborArtifact{body: s.image(app, "", "2"), tags: []string{"v2"}}
 	h := &fakeHarbor{repositories: map[string][]*harborArtifact{app: {pulled, unused}}}
 	s.remote(h.handler())
 	s.pass(fromHarbor, "manifests: 2 blobs: 3 new_tags: 2")
+	h.change(func() { unused.tags = nil })
+	s.pass(fromHarbor, "deleted_tags: 1 unchanged_tags: 1")
 	s.do(`add_pulls {pulls {repository: %q digest: %+q count: 1}}`, app, digestOfText(pulled.body).Bytes())
-	h.change(func() { pulled.tags, unused.tags = nil, nil })
-	s.pass(fromHarbor, "kept_tags: 1 deleted_tags: 1", "kept "+app+" v1|--delete-tags")
+	h.change(func() { pulled.tags = nil })
+	s.pass(fromHarbor, "kept_tags: 1", "kept "+app+" v1|--delete-tags")
 }
 
 func TestPassDeletesNoTagsIfARuleMayHaveEndedBeforeTheUpgrade(t *testing.T) {

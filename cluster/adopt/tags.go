@@ -141,7 +141,7 @@ func (r *repository) planTags(ctx context.Context, changes []*change) error {
 					// its clients to Pontoon.
 					c.skip = skipf(noteKept, "the whole repository was deleted at the source, and its tags are kept here; "+
 						"to delete them, use pontoon repo delete")
-				case c.course == meta.TagDeleted && !r.req.GetDeleteTags() && r.mayBeInUse(v, c):
+				case c.course == meta.TagDeleted && (r.switched || r.switchUnknown) && !r.req.GetDeleteTags():
 					c.skip = skipf(noteKept, "it was deleted at the source, but clients may already pull it here; "+
 						"to delete it, run `pontoon tag delete %s:%s`, or for all such tags %s",
 						r.name, c.GetName(), r.deleteTagsCommand())
@@ -162,19 +162,6 @@ func (r *repository) planTags(ctx context.Context, changes []*change) error {
 		}
 		return r.unsupportedStore("is now empty at the source: no tags are deleted")
 	})
-}
-
-// mayBeInUse reports whether clients may pull a tag from Pontoon. Harbor's retention cannot see those pulls.
-func (r *repository) mayBeInUse(v *meta.View, c *change) bool {
-	if r.switched || r.switchUnknown {
-		return true
-	}
-	if r.harbor == nil {
-		return false
-	}
-	image := cmp.Or(meta.SubjectOfTag(c.GetName()), meta.Digest(c.GetWas()))
-	pulls, err := v.Pulls(r.name, image)
-	return err != nil || pulls.GetCount() > 0 // Imported pulls have no count.
 }
 
 // deleteTagsCommand returns the command that repeats the old registry's tag deletions in this repository.
