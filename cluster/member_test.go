@@ -449,6 +449,8 @@ func TestRemovalIsDetectedDespiteBlackHoledPeer(t *testing.T) {
 			_, err := voting[0].Transfer(t.Context(), voting[2].id, operator())
 			return err
 		})
+		leaderOf(t, voting) // Transfer returns after the election, but the leader reports removals only after its first commit.
+
 		eventually(t, "a connection that stands", func() error { // the connection will accept the request and never respond
 			_, err := removed.peers.describe(t.Context(), voting[0].id)
 			return err
@@ -456,7 +458,7 @@ func TestRemovalIsDetectedDespiteBlackHoledPeer(t *testing.T) {
 		s.isolate(voting[0].advertise) // the first peer in query order
 		defer s.heal()
 		if !removed.membership.wasRemoved(t.Context()) {
-			t.Fatal("the leader's answer was not heard")
+			t.Fatal("the node did not detect its removal")
 		}
 	})
 }
