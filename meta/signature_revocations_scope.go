@@ -155,7 +155,7 @@ func (ev *evaluator) failsByRevocation(rule admissionRule, d Digest) bool {
 
 // revokedUnderFormerTag reports whether a revoked image fails a rule that selects a former tag of the image or of its indexes.
 // In a pull-through cache, the image may have had any tag, because eviction ends its history. The same applies after an upgrade,
-// until the history is indexed.
+// until the history is indexed, and if the history of a deleted index may have expired.
 func (ev *evaluator) revokedUnderFormerTag(rule admissionRule, d Digest) bool {
 	requirement, ok := rule.(*metav1.Requirement)
 	if !ok || !ev.extendsRevocations() {
@@ -169,8 +169,15 @@ func (ev *evaluator) revokedUnderFormerTag(rule admissionRule, d Digest) bool {
 		return false
 	}
 	tags := append(ev.formerTagNames(ev.life(ev.repository), d), ev.restoredTags(ev.repository, d)...)
-	tagsUnknown := inCache || lacksFormerTags(ev.system, ev.life(ev.repository)) || slices.Contains(tags, unknownTags)
+	tagsUnknown := inCache || lacksFormerTags(ev.system, ev.life(ev.repository)) || slices.Contains(tags, unknownTags) ||
+		ev.mayLackIndexHistory(d)
 	return ev.failsByRevocation(rule, d) && (appliesToAnyTag(rule, tags) || (tagsUnknown && ev.revokedForSigners(requirement, d)))
+}
+
+// mayLackIndexHistory reports whether a manifest was part of a revoked and deleted index, whose former tags may have expired.
+func (ev *evaluator) mayLackIndexHistory(d Digest) bool {
+	isRevoked := func(index Digest) bool { return ev.imageRevoked(index) != nil }
+	return ev.system.GetHistoryExpired() != nil && slices.ContainsFunc(ev.deletedIndexes(d), isRevoked)
 }
 
 // hadRevokedSignature reports whether a manifest has a revoked signature by a signer of a rule, or had one before its eviction.

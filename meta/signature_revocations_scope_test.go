@@ -1,8 +1,11 @@
 package meta
 
 import (
+	"cmp"
 	"strings"
 	"testing"
+
+	"google.golang.org/protobuf/encoding/prototext"
 
 	"github.com/pontoon-registry/pontoon/meta/units"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
@@ -269,4 +272,30 @@ func TestARevocationOutlastsARestoreRightAfterAnUpgrade(t *testing.T) {
 	c.must(c.text(`tidy {}`))
 	c.examine(app, bad)
 	c.pulls("", bad, "denied")
+}
+
+func TestARevocationOutlastsTheHistoryOfItsIndex(t *testing.T) {
+	c := newAdmissionFixture(t, twoSigners+strings.Replace(signedPulls, "}", ` tags: "prod"}`, 1))
+	platform, shared := c.release("platform"), c.release("shared")
+	c.releaseIndex(shared)
+	index := c.indexOf(platform, shared)
+	signature := c.sign(index, "ci")
+	c.examine(app, index)
+	c.must(c.move(index))
+	c.must(c.revoke("IMAGE", index.Bytes(), ""))
+	c.remove(signature)
+	c.remove(index)
+	c.pulls("", platform, "denied")
+
+	for range 100 {
+		c.wall += 10 * units.Day
+		step, err := new(ExpiryScan).Next(c.view())
+		c.must(err)
+		c.must(c.text(`tidy {%s}`, prototext.Format(cmp.Or(step, &metav1.Tidy{}))))
+	}
+	if v := c.view(); len(v.formerTags(v.life(app), index)) > 0 {
+		t.Fatal("the history of the index did not expire")
+	}
+	c.pulls("", platform, "denied")
+	c.pulls("", shared, "quiet")
 }
