@@ -320,7 +320,9 @@ func (d *Cluster) Sibling(name, extra string) *Cluster {
 // Restore builds the data directory of the first node from a backup.
 func (d *Cluster) Restore(args ...string) {
 	d.T.Helper()
-	out, err := d.Nodes[0].CLI(append([]string{"snapshot", "restore"}, args...)...)
+	// A restore fails if the old cluster required a login, and the configuration has none.
+	auth := slices.DeleteFunc(slices.Clone(d.Nodes[0].Env), func(line string) bool { return !strings.HasPrefix(line, "REGISTRY_AUTH_") })
+	out, err := d.Nodes[0].runCLI(auth, append([]string{"snapshot", "restore"}, args...)...)
 	if err != nil {
 		d.T.Fatal(err)
 	}

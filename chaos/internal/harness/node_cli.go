@@ -17,10 +17,14 @@ import (
 )
 
 // CLI runs a pontoon command against the node's admin socket and returns its standard output.
-func (n *Node) CLI(args ...string) (string, error) {
+func (n *Node) CLI(args ...string) (string, error) { return n.runCLI(nil, args...) }
+
+// runCLI is CLI with additional environment variables.
+func (n *Node) runCLI(env []string, args ...string) (string, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, Binary(n.T), append(args, "--config", n.ConfigFile)...)
+	cmd.Env = append(cmd.Environ(), env...)
 	var stderr strings.Builder
 	cmd.Stderr = &stderr
 	out, err := cmd.Output()
