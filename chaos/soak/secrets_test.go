@@ -61,14 +61,15 @@ func TestSecretFilesAreReloaded(t *testing.T) {
 			h.WaitForOutput("pontoon user list", "eve")
 			h.WaitForOutput("journalctl -u receiver -n 1000", "{Bearer "+other+"}")
 
+			const reloadProblem = "'^problem .*the previous values remain in use'"
 			deliver("truncate -s 0 *")
 			for _, file := range []string{"tls.pem", "htpasswd", "pontoon.secret", "header is empty"} {
-				h.WaitForOutput("pontoon status | grep '^problem *files'", file)
+				h.WaitForOutput("pontoon status | grep "+reloadProblem, file)
 			}
 			s.ExpectServing(1, h)
 			h.WaitForOutput("journalctl -u receiver -n 1", "{Bearer "+other+"}")
 			fill(other)
-			h.WaitForOutput("pontoon status | grep -c '^problem *files'", "0")
+			h.WaitForOutput("pontoon status | grep -c "+reloadProblem, "0")
 			s.ExpectServing(1, h)
 		})
 	}
