@@ -109,6 +109,7 @@ func TestFileThatIsRewrittenInStepsRemovesNoUser(t *testing.T) {
 		for range 2 * flushInterval / time.Second {
 			rewrite(d.t, d.cfg.Path, entry(d.t, "ben", "ben"))
 			time.Sleep(time.Second)
+			synctest.Wait() // The node must not read the file while rewrite has truncated it.
 		}
 		d.setFile(entry(d.t, "dan", "second"))
 		d.wantPull(as("dan", "second"), "yes")

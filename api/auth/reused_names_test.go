@@ -14,6 +14,7 @@ import (
 func (d *testNode) setFile(lines string) {
 	rewrite(d.t, d.cfg.Path, lines+entry(d.t, "ben", "ben"))
 	time.Sleep(2 * flushInterval)
+	synctest.Wait() // The node may read the file at this instant too.
 }
 
 func TestNewLineGetsNoRolesOfAFormerLine(t *testing.T) {
