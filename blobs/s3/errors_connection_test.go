@@ -2,20 +2,28 @@ package s3
 
 import (
 	"context"
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"strings"
+	"sync/atomic"
 	"testing"
-	"time"
 )
 
 // TestCheckTimeoutNamesSetting verifies that the hint survives when Check times out before the retries are exhausted.
 func TestCheckTimeoutNamesSetting(t *testing.T) {
-	plain := httptest.NewServer(http.NotFoundHandler())
+	ctx, cancel := context.WithCancelCause(t.Context())
+	defer cancel(nil)
+	var attempts atomic.Int32
+	plain := httptest.NewUnstartedServer(http.NotFoundHandler())
+	plain.Config.ConnState = func(_ net.Conn, state http.ConnState) {
+		if state == http.StateNew && attempts.Add(1) == 2 { // The deadline passes during the first retry.
+			cancel(context.DeadlineExceeded)
+		}
+	}
+	plain.Start()
 	defer plain.Close()
 	s := open(t, Config{RegionEndpoint: plain.Listener.Addr().String(), Bucket: "layers", AccessKey: "a", SecretKey: "b", MaxAttempts: 20})
-	ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
-	defer cancel()
 	if err := s.Check(ctx); err == nil || !strings.Contains(err.Error(), "secure: false") {
 		t.Errorf("got %v", err)
 	}
