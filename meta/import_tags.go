@@ -124,10 +124,22 @@ func (t *txn) adoptTag(store, repository string, c *metav1.AdoptTag) error {
 	case TagKept:
 		return tagConflict(c, seen, local)
 	case TagDeleted:
-		_, err := t.deleteTag(&metav1.DeleteTag{Repository: repository, Tag: name})
-		return err
+		return t.importTagDeletion(repository, name, Digest(local.GetDigest()))
 	case TagNew, TagMoved:
 		return t.importTagValue(repository, c)
+	}
+	return nil
+}
+
+// importTagDeletion deletes a tag. From version 12 on, its image is not collected for AdoptedStay, because the image's referrers may
+// have no trash window.
+func (t *txn) importTagDeletion(repository, tag string, d Digest) error {
+	if _, err := t.deleteTag(&metav1.DeleteTag{Repository: repository, Tag: tag}); err != nil {
+		return err
+	}
+	if row := t.manifest(repository, d); row != nil && t.system.GetVersion() >= version12 {
+		row.Confirmed = t.clock + AdoptedStay
+		t.put(inRepository(nil, rangeManifest, repository, d), row)
 	}
 	return nil
 }

@@ -193,7 +193,6 @@ func (t mirrors) remove(c *metav1.RemoveMirror) (*metav1.Result, error) {
 }
 
 func (t mirrors) drop(m *metav1.Mirror) {
-	t.tx.recordFormerRule(m.GetRule())
 	t.clearFailures(m)
 	mirrorUploads(t).trim(m.GetName(), 0)
 	t.tx.del(mirrorCursor(m.GetName()))

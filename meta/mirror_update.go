@@ -56,7 +56,6 @@ func (t mirrors) update(c *metav1.UpdateMirror) (*metav1.Result, error) {
 		}
 	}
 	t.save(m)
-	t.tx.recordFormerRule(old)
 	t.tx.releaseRemote(old.GetRemote(), "mirror "+name)
 	t.tx.useRemote(rule.GetRemote(), "mirror "+name)
 	t.emitEvent(metav1.Action_ACTION_UPDATE_MIRROR, m, " "+MirrorRoute(rule))

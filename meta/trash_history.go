@@ -162,7 +162,11 @@ func (t trash) endTag(repository, tag string) {
 
 // addEntry writes a history entry. Entries sort newest first. If tag is empty, the entry is for an untagged manifest.
 func (t trash) addEntry(l Life, tag string, v *metav1.FormerValue, ending metav1.Ending) {
-	t.addEntryFor(l, tag, v, ending, Window(t.tx.system, l.Repository, tag))
+	keep := Window(t.tx.system, l.Repository, tag)
+	if t.tx.adoptedFrom != "" && ending != metav1.Ending_ENDING_MOVED && t.tx.system.GetVersion() >= version12 {
+		keep = max(keep, AdoptedStay) // An import cannot know whether clients need the tag that it deletes.
+	}
+	t.addEntryFor(l, tag, v, ending, keep)
 }
 
 // addEntryFor is like addEntry, with a trash window of keep nanoseconds.

@@ -40,6 +40,8 @@ type restoreCall struct {
 	warnings []string
 	// pulls has the moved tags, by the result of a pull after the restore.
 	pulls [len(pullResults)]exampleList
+	// lost has the restored tags whose images have lost layers.
+	lost exampleList
 }
 
 func (h historyService) Restore(ctx context.Context, req *adminv1.RestoreRequest, to *connect.ServerStream[adminv1.RestoreResponse]) error {
@@ -58,6 +60,7 @@ func (h historyService) Restore(ctx context.Context, req *adminv1.RestoreRequest
 	}
 	err := r.restoreAll(ctx)
 	r.warnings = append(r.warnings, r.pullWarnings()...)
+	r.warnings = append(r.warnings, r.lost.describe("tags with lost layers, which must be pushed again")...)
 	switch {
 	case err != nil:
 		return err

@@ -9,7 +9,12 @@ import (
 
 // checkPull records a tag that the restore moves to an image whose pulls a policy denies, or may deny after a pending check.
 // A rollback is exempt from the policies, but the pulls after it are not.
+// It also records a tag whose image has a lost layer.
 func (l *lifeRestore) checkPull(ctx context.Context, v callerView, c *valueRestore, image meta.Image) {
+	lost, _ := v.HasLostLayer(image.Repository, image.Digest) // the view keeps the error
+	if lost && c.err == nil && image.Tag != "" {
+		l.lost.addName(image.Repository + ":" + image.Tag)
+	}
 	if c.err != nil || c.GetReplaces() == "" || !v.HasVerdictRules(image.Repository) {
 		return
 	}

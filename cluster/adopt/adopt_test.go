@@ -192,7 +192,7 @@ func TestLaterPassSyncsAndPreservesLocalChanges(t *testing.T) {
 	s.do(`delete_tag {repository: %q tag: "removed-moved"}`, app)
 	s.do(`delete_manifest {repository: %q digest: %+q}`, app, digestOfText(unwanted).Bytes())
 
-	s.pass("", "manifests: 1 blobs: 1 new_tags: 2 moved_tags: 2 deleted_tags: 1 unchanged_tags: 5 kept_tags: 3",
+	s.pass("delete_tags: true", "manifests: 1 blobs: 1 new_tags: 2 moved_tags: 2 deleted_tags: 1 unchanged_tags: 5 kept_tags: 3", "deleted team/app deleted",
 		"kept team/whole v1|whole repository was deleted", "kept team/app earlier", "kept team/app both|"+digestOfText(v2).String(), manifestNote(noteDeleted, retracted, ""), "deleted team/whole "+digestOfText(v1).String())
 	want := map[string]string{
 		"same": v1, "moved": v2, "renewed": v1, "ours": ours, "both": ours, "ours-deleted": ours, "removed-moved": v2, "new": v2, "earlier": earlier, "confirmed": v1,
@@ -422,7 +422,7 @@ func TestTagThatAPassDeletedIsImportedAgain(t *testing.T) {
 	s.put(app, "other", v1)
 	s.pass("", "manifests: 1 blobs: 2 new_tags: 2")
 	s.untag(app, "v1")
-	s.pass("", "deleted_tags: 1 unchanged_tags: 1")
+	s.pass("", "deleted_tags: 1 unchanged_tags: 1", "deleted team/app v1")
 	s.put(app, "v1", v1)
 	s.pass("", "new_tags: 1 unchanged_tags: 1")
 }

@@ -170,7 +170,7 @@ func (r *repository) count(it item) error {
 	case it.tag.course == meta.TagMoved:
 		n.MovedTags, n.FormerValues = 1, int64(len(it.tag.GetFormer()))
 	case it.tag.course == meta.TagDeleted:
-		n.DeletedTags = 1
+		return r.reportDeletedTag(it.tag)
 	default:
 		n.UnchangedTags = 1
 	}

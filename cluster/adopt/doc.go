@@ -13,7 +13,8 @@
 //   - ADOPT-3: a manifest's digest is verified before it is imported. So is a layer's, if its size differs from the size
 //     in the manifest.
 //   - ADOPT-4: a tag is written after everything that it needs. It is deleted only if a direct lookup shows that the old
-//     registry no longer has the tag but still has the repository, and not after clients are known to have switched.
+//     registry no longer has the tag but still has the repository. In a repository that is in use here
+//     (meta.Seen.InUse), the request must also ask for deletions. Each deleted tag is reported with its restore command.
 //   - ADOPT-5: changes made in Pontoon since an earlier pass are preserved (meta.TagCourse).
 //   - ADOPT-6: items that are missing, damaged or rejected are reported and skipped. An unavailable store or server ends
 //     the pass, and is never treated as a missing item.

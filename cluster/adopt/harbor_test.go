@@ -169,7 +169,7 @@ func TestImportsTagsAndArtifactsFromHarborAPI(t *testing.T) {
 	s.expectTags(app, want)
 
 	h.change(func() { latest.tags = latest.tags[:1] })
-	s.pass(harbor+only, "deleted_tags: 1 unchanged_tags: 2", left[0])
+	s.pass(harbor+only, "deleted_tags: 1 unchanged_tags: 2", left[0], "deleted team/app soon-gone")
 	delete(want, "soon-gone")
 	s.remote(http.NotFoundHandler())
 	if _, err := s.try(harbor); err == nil || !strings.Contains(err.Error(), "expected Harbor 2") {

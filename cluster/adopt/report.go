@@ -117,10 +117,16 @@ func (p *pass) warn(ctx context.Context) error {
 	r := &p.report
 	r.mu.Lock()
 	projects, wrote := r.projects, r.counts.GetManifests()+r.counts.GetNewTags() > 0
+	deleted := r.counts.GetDeletedTags() > 0 && !p.req.GetDryRun()
 	r.mu.Unlock()
 	var warnings []string
 	err := p.view(ctx, func(v *meta.View) error {
 		warnings = p.harborWarnings()
+		if deleted {
+			warnings = append(warnings, "tags were deleted: if clients still need them, run the listed restore commands now. "+
+				"Keep the old registry's garbage collection disabled, because a restore cannot recover layers. "+
+				"If it has run, `pontoon gc verify` lists the layers that must be pushed again")
+		}
 		system, _ := v.System() // the next read returns the error
 		if p.harbor != nil && system.GetVersion() < versionOfPulls {
 			warnings = append(warnings, "Harbor's pull times were not imported, so retention could delete images that are in use: "+

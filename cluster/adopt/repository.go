@@ -26,10 +26,6 @@ type repository struct {
 	seenTags      map[string]*metav1.SeenTag
 	// deleted has the deletions here from before the cluster recorded them.
 	deleted meta.EarlierDeletions
-	// switched is true if the clients are known to use Pontoon instead of the old registry.
-	switched bool
-	// switchUnknown is true if an earlier release may have lost the evidence of a switch.
-	switchUnknown bool
 	// done holds the processed manifests. The value is nil if the manifest is in Pontoon or in the batch, and otherwise
 	// the reason why it was skipped.
 	done  map[meta.Digest]*skipError
@@ -81,7 +77,7 @@ func (r *repository) loadSeen(ctx context.Context) error {
 		if err == nil && !r.req.GetAgain() {
 			r.deleted, err = v.Seen(r.req.GetStore()).EarlierDeletions(r.name)
 		}
-		return cmp.Or(err, r.detectSwitch(v))
+		return err
 	})
 	for _, seen := range r.seenTags {
 		if from := seen.GetHarbor(); from != "" && from != r.req.GetHarbor() {
@@ -92,25 +88,24 @@ func (r *repository) loadSeen(ctx context.Context) error {
 	return err
 }
 
-// detectSwitch sets r.switched if the store's migration has begun, or if the repository has had a rule that pushes to the old Harbor.
-// A pull from Pontoon counts too, because Harbor's retention cannot see it.
-func (r *repository) detectSwitch(v *meta.View) error {
-	stores, err := v.AdoptedStores()
-	r.switched = slices.ContainsFunc(stores, func(s meta.Adopted) bool { return s.Name == r.req.GetStore() && s.IsSettling })
-	if err != nil || r.switched || r.harbor == nil {
+// inUse reports whether the repository is known to be in use here. It may read all of the repository's tags.
+func (r *repository) inUse(ctx context.Context) (used bool, err error) {
+	err = r.view(ctx, func(v *meta.View) (err error) {
+		used, err = v.Seen(r.req.GetStore()).InUse(r.req.GetHarbor(), r.name)
 		return err
-	}
-	seen := v.Seen(r.req.GetStore())
-	pulled := seen.WasPulled(r.name)
-	found, complete, err := seen.ReplicatedTo(r.req.GetHarbor(), r.name)
-	r.switched, r.switchUnknown = found || pulled, !complete
-	return err
+	})
+	return used, err
 }
 
 // importChanges writes the new manifests and then the tags (ADOPT-4).
 func (r *repository) importChanges(ctx context.Context) error {
-	if r.switched && slices.ContainsFunc(slices.Collect(maps.Values(r.manifests)), r.deleted.MayOmit) {
-		return r.reportDeletedHere("", "it may have been deleted here before the upgrade")
+	if slices.ContainsFunc(slices.Collect(maps.Values(r.manifests)), r.deleted.MayOmit) {
+		switch used, err := r.inUse(ctx); {
+		case err != nil:
+			return err
+		case used:
+			return r.reportDeletedHere("", "it may have been deleted here before the upgrade")
+		}
 	}
 	if r.harbor == nil && len(r.tags) == 0 && len(r.manifests) > 0 {
 		r.report.tagless.Add(1)

@@ -5,6 +5,9 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/units"
 )
 
 const fromHarbor = `harbor: "harbor"`
@@ -26,47 +29,66 @@ func TestPassDeletesNoTagsAfterTheSwitch(t *testing.T) {
 	s.pass(fromHarbor, "kept_tags: 1", "kept "+app+" v1|pontoon tag delete")
 	s.do(`steer_mirror {name: "rollback" steering: STEERING_PAUSE}`)
 	s.pass(fromHarbor, "kept_tags: 1", "kept "+app+" v1|pontoon tag delete")
-	s.do(`remove_mirror {name: "rollback"}`)
-	s.pass(fromHarbor, "kept_tags: 1", "kept "+app+" v1|pontoon tag delete")
-	s.do(`decide_store {name: "old" verdict: STORE_VERDICT_SETTLE}`)
-	s.pass(fromHarbor, "kept_tags: 1", "kept "+app+" v1|pontoon tag delete")
-	s.pass(fromHarbor+" delete_tags: true", "deleted_tags: 1")
 }
 
-func TestPassDeletesNoTagsAfterAPullFromPontoon(t *testing.T) {
-	s := newFixture(t)
-	pulled := &harborArtifact{body: s.image(app, "", "1"), tags: []string{"v1"}}
-	unused := &harborArtifact{body: s.image(app, "", "2"), tags: []string{"v2"}}
-	h := &fakeHarbor{repositories: map[string][]*harborArtifact{app: {pulled, unused}}}
-	s.remote(h.handler())
-	s.pass(fromHarbor, "manifests: 2 blobs: 3 new_tags: 2")
-	h.change(func() { unused.tags = nil })
-	s.pass(fromHarbor, "deleted_tags: 1 unchanged_tags: 1")
-	s.do(`add_pulls {pulls {repository: %q digest: %+q count: 1}}`, app, digestOfText(pulled.body).Bytes())
-	h.change(func() { pulled.tags = nil })
-	s.pass(fromHarbor, "kept_tags: 1", "kept "+app+" v1|--delete-tags")
-}
-
-func TestPassDeletesNoTagsIfARuleMayHaveEndedBeforeTheUpgrade(t *testing.T) {
-	s := newFixtureBeforeUpgrade(t)
-	h, _ := s.switchFromHarbor()
-	h.change(func() { h.repositories[app][0].tags = nil })
-	for _, command := range []string{`remove_mirror {name: "rollback"}`, `raise_version {version: 12}`} {
-		s.do("%s", command)
-		s.pass(fromHarbor, "kept_tags: 1", "kept "+app+" v1|--delete-tags")
+func TestPassKeepsTagsInARepositoryThatIsInUse(t *testing.T) {
+	uses := map[string]func(s *fixture, image string){
+		"pull": func(s *fixture, image string) {
+			s.do(`add_pulls {pulls {repository: %q digest: %+q count: 1}}`, app, digestOfText(image).Bytes())
+		},
+		"push":      func(s *fixture, _ string) { s.push(app, "v3", "pushed here") },
+		"migration": func(s *fixture, _ string) { s.do(`decide_store {name: "old" verdict: STORE_VERDICT_SETTLE}`) },
+	}
+	for source, request := range map[string]string{"distribution": "without_tags: true", "harbor": fromHarbor} {
+		for name, use := range uses {
+			t.Run(source+"/"+name, func(t *testing.T) {
+				s := newFixture(t)
+				image := &harborArtifact{body: s.put(app, "v2", s.image(app, "v1", "1")), tags: []string{"v1", "v2"}}
+				h := &fakeHarbor{repositories: map[string][]*harborArtifact{app: {image}}}
+				s.remote(h.handler())
+				deleteFirstTag := func() {
+					s.untag(app, image.tags[0])
+					h.change(func() { image.tags = image.tags[1:] })
+				}
+				s.pass(request, "manifests: 1 blobs: 2 new_tags: 2")
+				s.push(app+"/other", "v1", "another repository")
+				deleteFirstTag()
+				s.pass(request+" dry_run: true", "deleted_tags: 1 unchanged_tags: 1", "deleted "+app+" v1|would be deleted")
+				s.pass(request, "deleted_tags: 1 unchanged_tags: 1", "deleted "+app+" v1|pontoon tag restore "+app+":v1")
+				use(s, image.body)
+				deleteFirstTag()
+				s.pass(request, "kept_tags: 1", "kept "+app+" v2|--delete-tags")
+				s.pass(request+" delete_tags: true", "deleted_tags: 1", "deleted "+app+" v2|pontoon tag restore")
+			})
+		}
 	}
 }
 
-func TestPassDeletesNoTagsIfTooManyRulesHaveEnded(t *testing.T) {
+func TestDeletedTagStaysRestorableWithoutATrashWindow(t *testing.T) {
 	s := newFixture(t)
-	h, _ := s.switchFromHarbor()
-	h.change(func() { h.repositories[app][0].tags = nil })
-	for i := range 100 {
-		s.do(`create_mirror {name: "other/out" rule {repositories: "other/app%d" remote: "harbor" remote_repositories: "app"}}`, i)
-		s.do(`remove_mirror {name: "other/out"}`)
+	s.image(app, "v1", "1")
+	s.pass("", "manifests: 1 blobs: 2 new_tags: 1")
+	s.wait(30 * units.Day)
+	s.untag(app, "v1")
+	res := s.pass("without_tags: true", "deleted_tags: 1", "deleted "+app+" v1")
+	if got := fmt.Sprint(res.GetWarnings()); !strings.Contains(got, "garbage collection") {
+		t.Errorf("got warnings %s", got)
 	}
-	s.do(`remove_mirror {name: "rollback"}`)
-	s.pass(fromHarbor, "kept_tags: 1", "kept "+app+" v1|--delete-tags")
+	for _, kept := range []bool{true, false} {
+		s.wait(meta.AdoptedStay - units.Day)
+		s.do(`tidy {}`)
+		s.view(func(v *meta.View) {
+			collectible, _, _, _, err := v.Untagged(meta.UntaggedCursor{}, 10, 100)
+			must(t, err)
+			row, err := v.Repository(app)
+			must(t, err)
+			values, _, err := v.History().Values(meta.Life{Repository: app, Created: row.GetCreated().GetIndex()}, "v1", nil, 1)
+			must(t, err)
+			if (len(collectible) == 0) != kept || values[0].Claims() != kept {
+				t.Errorf("expected kept=%t, got %d collectible manifests, in the trash: %t", kept, len(collectible), values[0].Claims())
+			}
+		})
+	}
 }
 
 func TestPassWarnsThatPullsNeedTheUpgrade(t *testing.T) {

@@ -122,7 +122,13 @@ func (r *repository) readTag(ctx context.Context, name string) (*metav1.SeenTag,
 
 // planTags determines the effect of each change, so that nothing is fetched or proposed for a change that would be
 // rejected.
-func (r *repository) planTags(ctx context.Context, changes []*change) error {
+func (r *repository) planTags(ctx context.Context, changes []*change) (err error) {
+	keep := false
+	if !r.req.GetDeleteTags() && slices.ContainsFunc(changes, func(c *change) bool { return c.GetNow() == nil }) {
+		if keep, err = r.inUse(ctx); err != nil {
+			return err
+		}
+	}
 	for chunk := range slices.Chunk(changes, page) {
 		err := r.view(ctx, func(v *meta.View) error {
 			seen, guard := v.Seen(r.req.GetStore()), v.Access().Guard(v.Access().Rules().For(policy.Identity{}, nil), r.name)
@@ -141,8 +147,8 @@ func (r *repository) planTags(ctx context.Context, changes []*change) error {
 					// its clients to Pontoon.
 					c.skip = skipf(noteKept, "the whole repository was deleted at the source, and its tags are kept here; "+
 						"to delete them, use pontoon repo delete")
-				case c.course == meta.TagDeleted && (r.switched || r.switchUnknown) && !r.req.GetDeleteTags():
-					c.skip = skipf(noteKept, "it was deleted at the source, but clients may already pull it here; "+
+				case c.course == meta.TagDeleted && keep:
+					c.skip = skipf(noteKept, "it was deleted at the source, but its repository is in use here; "+
 						"to delete it, run `pontoon tag delete %s:%s`, or for all such tags %s",
 						r.name, c.GetName(), r.deleteTagsCommand())
 				}
@@ -187,6 +193,16 @@ func (r *repository) adoptTag(ctx context.Context, c *change) error {
 		c.Former = r.formerValues(c)
 	}
 	return r.add(ctx, item{tag: c})
+}
+
+// reportDeletedTag names a tag that the pass has deleted, with the command that restores it.
+func (r *repository) reportDeletedTag(c *change) error {
+	note := skipf(noteDeleted, "the tag was deleted at the source, and now here; "+
+		"to restore it, run `pontoon tag restore %s:%s --digest %s --yes`", r.name, c.GetName(), meta.Digest(c.GetWas()))
+	if r.req.GetDryRun() {
+		note = skipf(noteDeleted, "the tag was deleted at the source, and would be deleted here")
+	}
+	return r.reportSkip(c.GetName(), note, &adminv1.AdoptCounts{DeletedTags: 1})
 }
 
 func (r *repository) reportSkippedTag(name string, skip *skipError) error {

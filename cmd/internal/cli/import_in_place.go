@@ -67,7 +67,9 @@ func (a *app) importInPlace(cmd *cobra.Command, req *adminv1.AdoptRequest) error
 	n := all.GetCounts()
 	switch {
 	case err != nil && n.GetKeys() > 0 && !req.GetDryRun():
-		return fmt.Errorf("%w; the content imported so far is kept. To continue, run the same command again on any node", err)
+		writeImportNotes(cmd.ErrOrStderr(), all.GetNotes()) // The next pass does not list the deleted tags again.
+		return fmt.Errorf("%w; the content imported so far is kept, and `pontoon trash list` shows deleted tags. "+
+			"To continue, run the same command again on any node", err)
 	case err != nil:
 		return err
 	}
@@ -81,8 +83,8 @@ func (a *app) importInPlace(cmd *cobra.Command, req *adminv1.AdoptRequest) error
 	return nil
 }
 
-func writeImportResult(w io.Writer, req *adminv1.AdoptRequest, res *adminv1.AdoptResponse, took time.Duration) {
-	for _, note := range res.GetNotes() {
+func writeImportNotes(w io.Writer, notes []*adminv1.AdoptNote) {
+	for _, note := range notes {
 		name := note.GetRepository()
 		if reference := note.GetReference(); strings.Contains(reference, ":") {
 			name += "@" + reference
@@ -91,6 +93,10 @@ func writeImportResult(w io.Writer, req *adminv1.AdoptRequest, res *adminv1.Adop
 		}
 		verb.Say(w, "%-8s %s: %s", note.GetKind(), name, note.GetReason())
 	}
+}
+
+func writeImportResult(w io.Writer, req *adminv1.AdoptRequest, res *adminv1.AdoptResponse, took time.Duration) {
+	writeImportNotes(w, res.GetNotes())
 	n, action := res.GetCounts(), "imported"
 	if req.GetDryRun() {
 		action = "would import"
