@@ -29,6 +29,8 @@ const (
 	Outdated       = "outdated"
 	OtherCopy      = "other-copy"
 	Recovered      = "recovered"
+
+	MissingRevocation = "missing-revocation"
 )
 
 // resources has the resource that a job works on, for the problems that name none.

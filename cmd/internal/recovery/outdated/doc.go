@@ -24,7 +24,9 @@
 //     cluster serves pulls again, and resumes without a loss.
 //   - OUTDATED-8: a cluster pauses if a cluster that was restored from it has revoked access while it was stopped, as before a
 //     canceled restore. It must have been stopped since the restore, or for ten minutes. That needs command version 12.
-//     A copy with backups turned off is ignored, and so is one whose original was still in use a day after the restore.
+//     A copy with backups turned off pauses nothing, and neither does one whose original was still in use a day after the restore.
+//   - OUTDATED-9: any other revocation in the head of a cluster that was restored from this one may be that of a drill. The leader
+//     reports it from the next comparison until an operator resumes, and restricts nothing. A later revocation is reported again.
 //
 // # Non-guarantees
 //

@@ -43,6 +43,8 @@ type head struct {
 	PossiblyRevoked succession.Moment `json:"possibly_revoked,omitzero"`
 	// Restored has the wall time of each restore that led to this cluster, by the ID of its source.
 	Restored map[string]int64 `json:"restored,omitempty"`
+	// Drill is Config.Drill.
+	Drill bool `json:"drill,omitempty"`
 	// Tentative is true for a restored cluster that has neither resumed nor taken the store, and so may be a drill.
 	Tentative bool `json:"tentative,omitempty"`
 	// Owned is true if the store's marker has ever named this incarnation.

@@ -94,16 +94,15 @@ func (p *publisher) publishFinding(ctx context.Context, l Location, f finding, f
 	// A drill leaves nothing in the store, unless it revokes access (OUTDATED-8). A replica or a regional store may be that of
 	// another cluster.
 	usable := !own.paused && (l.Role == succession.Primary || l.Role == succession.Backups)
-	revokedSinceRestore := own.system.GetRestored() != nil && own.revoked != 0 && l.Name == p.locate(succession.Primary).Name
+	isWrittenAnyway := l.Name == p.locate(succession.Primary).Name || l.Role == succession.Backups
+	revokedSinceRestore := own.system.GetRestored() != nil && own.revoked != 0 && isWrittenAnyway
 	if owner.OwnershipOf(own.system) != s.self || (!f.owned && !usable && !revokedSinceRestore) {
 		return nil
 	}
 	next := head{History: own.History, Incarnation: s.self.Incarnation, Life: s.self.Life, Owned: f.owned, Revoked: own.revoked}
 	next.Store, next.Witnessed, next.Written, next.FirstRevoked = l.Name, f.witnessed, time.Now(), own.firstRevoked
 	next.Tentative = own.paused && !f.owned
-	if !p.cfg.Drill {
-		next.Restored = restoreTimes(own.system)
-	}
+	next.Restored, next.Drill = restoreTimes(own.system), p.cfg.Drill
 	next.PossiblyRevoked = p.accessChanges.last(own.log, own.lastUnrecorded(), changesAccess)
 	if !p.isDue(next, f, own.silence(), flush) {
 		p.prune(ctx, l, f, "")

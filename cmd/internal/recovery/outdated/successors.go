@@ -2,8 +2,10 @@ package outdated
 
 import (
 	"context"
+	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/pontoon-registry/pontoon/blobs"
@@ -28,33 +30,67 @@ func restoreTimes(system *metav1.System) map[string]int64 {
 	return times
 }
 
-// addOtherClusters reads the heads of all clusters in a store, because a successor writes them under its own ID.
-func (f *finding) addOtherClusters(ctx context.Context, archive blobs.Archive, own ownHistory, before finding) {
-	var r records
-	if r.readHeads(ctx, archive, "", *f) != nil { // The error must not prevent the pause. The next comparison retries.
-		f.missingRevocation, f.othersUnread = max(f.missingRevocation, before.missingRevocation), true
+// readOtherClusters reads the heads of all clusters in a location, because a successor writes them under its own ID.
+func (f *finding) readOtherClusters(ctx context.Context, archive blobs.Archive, own ownHistory, before finding) {
+	if archive == nil {
 		return
 	}
-	maps.DeleteFunc(r.heads, func(_ string, h head) bool {
+	r := records{heads: map[string]head{}}
+	maps.Copy(r.heads, before.allHeads)
+	maps.Copy(r.heads, f.heads)
+	if r.readHeads(ctx, archive, "", finding{records: r}) != nil { // The error must not prevent the pause. The next comparison retries.
+		r.heads, f.othersUnread = before.allHeads, true
+	}
+	f.allHeads = r.heads
+	accepted := acceptedRevocation(own.system.GetLife())
+	for _, h := range r.heads {
+		if _, isSource := h.Restored[own.system.GetClusterId()]; isSource && h.Revoked > accepted {
+			f.revoking = append(f.revoking, h)
+		}
+	}
+}
+
+// addOtherClusters adds the revocations of the clusters that have replaced this one.
+func (f *finding) addOtherClusters(own ownHistory) {
+	heads := maps.Clone(f.allHeads)
+	maps.DeleteFunc(heads, func(_ string, h head) bool {
 		// Its own heads have been compared, and a predecessor was replaced on purpose.
 		hasTakenOver := f.Successor.Cause.IsTakeover() && !h.Tentative && !meta.InLineage(own.system, h.cluster)
 		return !hasTakenOver && !own.missedRevocationOf(h)
 	})
-	f.missingRevocation = max(f.missingRevocation, own.missingRevocation(r.heads), own.missingAccessChange(r.heads))
+	f.missingRevocation = max(f.missingRevocation, own.missingRevocation(heads), own.missingAccessChange(heads))
 	if f.Successor.Cause != "" {
 		return
 	}
-	for _, h := range r.heads {
+	for _, h := range heads {
 		f.addIncarnation(own, backup.Position{Incarnation: h.Incarnation}) // Resuming passes it, which ends the finding.
 		f.Successor.Cause = succession.Canceled
 	}
+}
+
+// describeRevoking returns the problem of OUTDATED-9, or "" if there is none.
+func (fs *findings) describeRevoking() string {
+	last := map[string]int64{}
+	for _, f := range fs.all {
+		for _, h := range f.revoking {
+			last[h.cluster] = max(last[h.cluster], h.Revoked)
+		}
+	}
+	var clusters []string
+	for _, id := range slices.Sorted(maps.Keys(last)) {
+		clusters = append(clusters, fmt.Sprintf("cluster %.64s, last at %s", id, time.Unix(0, last[id]).UTC().Format(time.RFC3339)))
+	}
+	if len(clusters) == 0 {
+		return ""
+	}
+	return "a restored copy of this cluster has revoked access (" + strings.Join(clusters, "; ") + ")"
 }
 
 // missedRevocationOf reports whether a cluster that was restored from this one has revoked access in its place (OUTDATED-8).
 // A drill differs only in that its original runs meanwhile.
 func (o ownHistory) missedRevocationOf(h head) bool {
 	restored, isSource := h.Restored[o.system.GetClusterId()]
-	if !isSource || h.Revoked == 0 || h.Incarnation <= o.system.GetIncarnation() {
+	if !isSource || h.Drill || h.Revoked == 0 || h.Incarnation <= o.system.GetIncarnation() {
 		return false
 	}
 	missed := func(revoked int64) bool {

@@ -150,6 +150,12 @@ func (g *Guard) problem(ctx context.Context) error {
 		}
 		return health.Advise(health.Identify(errors.New(problem), id, jobs.Cluster), s.findings.Advice)
 	}
+	if revoking := s.findings.describeRevoking(); revoking != "" {
+		err := errors.New(revoking + ". Those credentials and permissions still work here")
+		return health.Advise(health.Identify(err, jobs.MissingRevocation, jobs.Cluster),
+			"if that cluster replaces this one, stop these nodes. Otherwise stop it, or give it its own store and backup location. "+
+				"Unless it was a drill, repeat its revocations here. Then run `pontoon cluster resume --discard-newer`")
+	}
 	return nil
 }
 

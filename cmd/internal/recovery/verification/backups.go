@@ -2,7 +2,6 @@ package verification
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -51,7 +50,7 @@ func (j *Job) verifyBackup(ctx context.Context, a *attempt) (err error) {
 	if err != nil {
 		return err
 	}
-	return cmp.Or(a.markDirectory(), j.checkSuccessors(ctx, a))
+	return a.markDirectory()
 }
 
 // restore loads the backup that `pontoon backup restore latest` would load.
@@ -60,7 +59,7 @@ func (j *Job) restore(ctx context.Context, a *attempt) (err error) {
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, snapshot.Close()) }()
+	defer func() { err = errors.Join(err, snapshot.Close(), os.RemoveAll(j.cfg.Scratch)) }()
 	if n := snapshot.Manifest().Incarnation; n != a.system.GetIncarnation() {
 		return fmt.Errorf("it belongs to incarnation %d, a copy of this cluster that was recovered elsewhere", n)
 	}
@@ -68,53 +67,23 @@ func (j *Job) restore(ctx context.Context, a *attempt) (err error) {
 		return fmt.Errorf("%s %w", a.latest.GetName(), backup.ErrMissing)
 	}
 	snapshot.Log().ExpectThrough(a.through)
-	if _, err := j.loadScratch(ctx, snapshot, j.cfg.Log != nil); err != nil {
-		return err
-	}
-	return checkNoChoice(ctx, snapshot)
-}
-
-// loadScratch loads a snapshot and its log into the scratch state, optionally compares it with this node's state, and deletes it.
-func (j *Job) loadScratch(ctx context.Context, snapshot *backup.Snapshot, compare bool) (_ *backup.Loaded, err error) {
-	defer func() { err = errors.Join(err, os.RemoveAll(j.cfg.Scratch)) }()
 	if err := errors.Join(os.RemoveAll(j.cfg.Scratch), j.cfg.Room()); err != nil {
-		return nil, err
+		return err
 	}
 	store, err := kv.Open(j.cfg.Scratch, kv.Options{Cache: 4 << 20, Memtable: 4 << 20, Files: 100, Room: j.cfg.Room})
 	if err != nil {
-		return nil, fmt.Errorf("create the scratch state: %w", err)
+		return fmt.Errorf("create the scratch state: %w", err)
 	}
 	defer func() { err = errors.Join(err, store.Close()) }()
 	rest := throttle(ctx)
 	loaded, err := backup.Load(ctx, snapshot, store, backup.Target{}, func(backup.Progress) { _ = rest() }) // Load checks ctx.
-	if err == nil && compare {
+	if err == nil && j.cfg.Log != nil {
 		err = j.compareHash(store, loaded.Index)
 	}
-	return loaded, err
-}
-
-// checkSuccessors returns an error if a cluster that was restored from this one has revoked access, as before a canceled restore.
-// Such a cluster writes no heads while it is paused. Its unreadable backups are not this cluster's problem.
-func (j *Job) checkSuccessors(ctx context.Context, a *attempt) error {
-	archive, id := j.cfg.Keys.Archive(a.site.Archive), a.system.GetClusterId()
-	all, err := backup.ListActivity(ctx, archive)
-	for _, other := range all {
-		isLater := other.ClusterID != id && other.Incarnation > a.system.GetIncarnation()
-		if !isLater || (j.cfg.UsesAnotherStore != nil && j.cfg.UsesAnotherStore(ctx, other.ClusterID)) {
-			continue
-		}
-		snapshot, err := backup.OpenBucket(ctx, archive, backup.Selector{ClusterID: other.ClusterID})
-		if err != nil {
-			continue
-		}
-		later, err := j.loadScratch(ctx, snapshot, false)
-		_ = snapshot.Close() // Nothing was written.
-		if err == nil && later.Revoked != 0 && meta.InLineage(later.System, id) {
-			return fmt.Errorf("a restored copy of this cluster has revoked access: repeat its revocations here, unless it was a drill, "+
-				"and delete the folder %s%s/ in the backup location", backup.Prefix, other.ClusterID)
-		}
+	if err != nil {
+		return err
 	}
-	return err
+	return checkNoChoice(ctx, snapshot)
 }
 
 // checkNoChoice returns an error if a restore would ask the operator to choose a cluster, which a start script cannot do.
