@@ -20,9 +20,9 @@ func (s *snapshotSource) storeOwner(ctx context.Context) string {
 	return storage.ReadOwner(ctx, s.cfg)
 }
 
-// usesAnotherStore reports whether a cluster has written heads to the backup location, but none to the configured store.
+// usesAnotherStore reports whether a resumed cluster has written heads to the backup location, but none to the configured store.
 func (s *snapshotSource) usesAnotherStore(ctx context.Context, clusterID string) bool {
-	if p, err := outdated.ReadProgress(ctx, clusterID, s.archive); err != nil || p.Incarnation == 0 {
+	if p, err := outdated.ReadProgress(ctx, clusterID, s.archive); err != nil || p.Incarnation == 0 || p.Tentative {
 		return false
 	}
 	store, err := storage.OpenExistingOfflineStore(ctx, s.cfg)

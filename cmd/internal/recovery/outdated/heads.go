@@ -110,7 +110,9 @@ func listHeads(ctx context.Context, archive blobs.Archive, clusterID string) (ne
 type Progress struct {
 	succession.History
 	Incarnation uint64
-	heads       map[string]head
+	// Tentative is true for a restored cluster that is still paused, and does not own the location.
+	Tentative bool
+	heads     map[string]head
 }
 
 // ReadProgress reads the heads of a cluster, for commands that run without a node. After an error, the result has the heads of the
@@ -124,7 +126,7 @@ func ReadProgress(ctx context.Context, clusterID string, locations ...blobs.Arch
 	}
 	for _, h := range p.heads {
 		if cmp.Or(cmp.Compare(h.Incarnation, p.Incarnation), cmp.Compare(h.Changed.Index, p.Changed.Index)) > 0 {
-			p.History, p.Incarnation = h.History, h.Incarnation
+			p.History, p.Incarnation, p.Tentative = h.History, h.Incarnation, h.Tentative
 		}
 	}
 	return p, err

@@ -121,7 +121,7 @@ func (p *publisher) isDue(next head, f finding, silence time.Duration, flush boo
 	switch {
 	case next.Incarnation != p.last.Incarnation, next.Owned != p.last.Owned, next.Witnessed != p.last.Witnessed:
 		return true
-	case !slices.Equal(next.Timelines, p.last.Timelines), !listed && f.began.After(p.stored):
+	case next.Tentative != p.last.Tentative, !slices.Equal(next.Timelines, p.last.Timelines), !listed && f.began.After(p.stored):
 		return true
 	case revoked && (flush || age >= changeInterval):
 		return true
