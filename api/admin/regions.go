@@ -73,10 +73,8 @@ type regionState struct {
 	// Only preview sets these: the imported stores inside the region's store, and whether that store can be read.
 	imported []string
 	readable bool
-	// hasBackups is the result of Inventory.BackupsInRegion.
-	hasBackups bool
-	// predecessors is the result of Inventory.PredecessorsInRegion.
-	predecessors []string
+	// risks holds the reasons to keep the store that the operator can override, such as backups that are never copied.
+	risks []string
 	// recordsDiffer is true if the listing has not confirmed all recorded copies.
 	recordsDiffer bool
 	version       uint32
@@ -109,21 +107,30 @@ func (s regionState) needsVerification(region string) bool {
 	return others <= 1 && s.mayBeIntact(region)
 }
 
-// verifyLastCopies reads the copies that remain without a region's store, while that store can still repair them.
-func (s regionService) verifyLastCopies(ctx context.Context, state regionState, region string) error {
+// verifyLastCopies checks the copies that remain without a region's store, while that store can still repair them. It reports whether
+// it has compared the backups and audit files.
+func (s regionService) verifyLastCopies(ctx context.Context, state regionState, region string, impact *adminv1.RegionImpact) (bool, error) {
+	riskErr := state.checkRisks("accept_loss") // It is returned last, because its advice skips all checks.
 	if s.inventory == nil || !state.needsVerification(region) {
-		return nil
+		return false, riskErr
+	}
+	compared := state.readable
+	if state.readable {
+		if err := s.inventory.RepairArchivedFrom(ctx, region); err != nil { // The store may have been destroyed since its last check.
+			impact.Warnings = append(impact.Warnings, "the other copies of backups and audit files may be damaged: "+err.Error())
+			compared = false
+		}
 	}
 	if err := s.inventory.VerifyOtherRegions(ctx, state.rows.Named(region)); err != nil {
-		return regionConflict("%v: with the store %s configured for region %s, run `pontoon storage scrub --wait`, and try again; "+
+		return false, regionConflict("%v: with the store %s configured for region %s, run `pontoon storage scrub --wait`, and try again; "+
 			"if that store is destroyed, run `pontoon region declare-lost %[3]s --accept-loss`",
 			err, state.rows.Named(region).GetLocation(), region)
 	}
-	_, impact, err := s.preview(ctx, metav1.RegionStoreStep_REGION_STORE_STEP_LOSE, region)
-	if impact.GetLayers() > 0 {
-		return regionConflict("the store of region %s has the only copy of layers that were pushed meanwhile: try again", region)
+	_, latest, err := s.preview(ctx, metav1.RegionStoreStep_REGION_STORE_STEP_LOSE, region)
+	if latest.GetLayers() > 0 {
+		err = regionConflict("the store of region %s has the only copy of layers that were pushed meanwhile: try again", region)
 	}
-	return err
+	return compared, cmp.Or(err, riskErr)
 }
 
 // read authorizes the caller and returns the current state. It also evaluates the given commands, without applying them.
@@ -215,7 +222,7 @@ func (s regionService) add(ctx context.Context, region string) error {
 			err = regionConflict("the previous store of region %s may still be needed: "+
 				"`pontoon region declare-lost %[1]s` shows the reason, and replaces it after a confirmation", region)
 		} else if err == nil {
-			err = s.verifyLastCopies(ctx, state, region)
+			_, err = s.verifyLastCopies(ctx, state, region, impact)
 		}
 	}
 	if err == nil {
@@ -240,7 +247,6 @@ func (s regionService) RemoveRegion(ctx context.Context, req *adminv1.RemoveRegi
 	if len(state.rows.GetStores()) == 1 {
 		return s.removeLast(ctx, state, req)
 	}
-	store := state.store(region)
 	if len(state.imported) > 0 {
 		return nil, regionConflict("the store of region %s may have the only copy of layers that were imported in place: "+
 			"run `pontoon import migrate %s --wait` first; if they are destroyed, run `pontoon import decommission %[2]s --store-lost`",
@@ -254,17 +260,12 @@ func (s regionService) RemoveRegion(ctx context.Context, req *adminv1.RemoveRegi
 		return nil, regionConflict("the other stores lack layers of region %s, which a leader of the previous release would not copy: "+
 			"run `pontoon storage scrub --wait`, or finish the upgrade", region)
 	}
-	if state.hasBackups && !req.GetForce() {
-		return nil, field.See(regionConflict("%s: set another location in the backup section, restart each node, "+
-			"run `pontoon backup save`, and keep a copy of the audit archive", backupsAtRisk(region)), "force")
+	if nodes := state.store(region).GetNodes(); len(nodes) > 0 {
+		state.risks = append(state.risks, fmt.Sprintf("region %s still has nodes (%s), which would have no store: "+
+			"remove them from the cluster first", region, strings.Join(nodes, ", ")))
 	}
-	if len(store.GetNodes()) > 0 && !req.GetForce() {
-		return nil, field.See(regionConflict("region %s still has nodes (%s), which would have no store: "+
-			"remove them from the cluster first", region, strings.Join(store.GetNodes(), ", ")), "force")
-	}
-	if len(state.predecessors) > 0 && !req.GetForce() {
-		return nil, field.See(regionConflict("%s: force the removal, and keep the store while you need them",
-			earlierBackupsAtRisk(state.predecessors)), "force")
+	if err := state.checkRisks("force"); err != nil && !req.GetForce() {
+		return nil, err
 	}
 	remaining := slices.DeleteFunc(slices.Clone(state.rows.GetStores()), func(row *metav1.RegionStore) bool {
 		return row.GetRegion() == region || row.GetState() == metav1.RegionStoreState_REGION_STORE_STATE_DRAINING
@@ -332,15 +333,7 @@ func (s regionService) DeclareRegionLost(
 	case uncopied != "":
 		err = field.See(regionConflict("%s", uncopied), "accept_loss")
 	default:
-		if state.readable && s.inventory != nil && state.needsVerification(region) {
-			repairErr := s.inventory.RepairArchivedFrom(ctx, region)
-			if repairErr != nil { // The store may have been destroyed since its last check.
-				impact.Warnings = append(impact.Warnings, "the other copies of backups and audit files may be damaged: "+repairErr.Error())
-			}
-			compared = repairErr == nil
-		}
-		// checkBackups is last, because its advice skips all checks.
-		err = cmp.Or(s.verifyLastCopies(ctx, state, region), state.checkBackups(region))
+		compared, err = s.verifyLastCopies(ctx, state, region, impact)
 	}
 	if state.mayBeIntact(region) {
 		impact.Warnings = append(impact.Warnings, keepStoreAdvice(region, compared))
@@ -351,17 +344,12 @@ func (s regionService) DeclareRegionLost(
 	return &adminv1.DeclareRegionLostResponse{Impact: impact}, err
 }
 
-// checkBackups returns an error if a region's store may have backups that are never copied.
-func (s regionState) checkBackups(region string) error {
-	switch {
-	case len(s.predecessors) > 0:
-		return field.See(regionConflict("%s: accept the loss, and keep the store while you need them",
-			earlierBackupsAtRisk(s.predecessors)), "accept_loss")
-	case s.hasBackups && s.readable:
-		return field.See(regionConflict("%s: accept the loss, and keep the store until the backup section names another location",
-			backupsAtRisk(region)), "accept_loss")
+// checkRisks returns an error that names all risks, because the request field override accepts all of them.
+func (s regionState) checkRisks(override string) error {
+	if len(s.risks) == 0 {
+		return nil
 	}
-	return nil
+	return field.See(regionConflict("%s", strings.Join(s.risks, "; ")), override)
 }
 
 // keepStoreAdvice says how long a replaced store is needed. compared is true if its backups and audit files have verified copies.
@@ -396,15 +384,19 @@ func (s regionService) preview(
 		return s.ledger.View(ctx, meta.Read{Local: true}, func(v *meta.View) error { return addImpact(impact, v, d, size) })
 	})
 	state.recordsDiffer = len(impact.GetWarnings()) > 0
+	addRisk := func(risk string, stops bool) {
+		impact.Warnings = append(impact.Warnings, risk)
+		if stops {
+			state.risks = append(state.risks, risk)
+		}
+	}
 	if state.mayBeIntact(region) {
-		state.predecessors = s.inventory.PredecessorsInRegion(ctx, region)
+		if clusters := s.inventory.PredecessorsInRegion(ctx, region); len(clusters) > 0 {
+			addRisk(fmt.Sprintf(earlierBackupsAtRisk, strings.Join(clusters, " and ")), true)
+		}
 	}
-	if len(state.predecessors) > 0 {
-		impact.Warnings = append(impact.Warnings, earlierBackupsAtRisk(state.predecessors)+": do NOT delete it while you need them")
-	}
-	state.hasBackups = s.inventory.BackupsInRegion(ctx, region)
-	if state.hasBackups {
-		impact.Warnings = append(impact.Warnings, backupsAtRisk(region)+": do NOT delete it")
+	if s.inventory.BackupsInRegion(ctx, region) { // A destroyed store has already lost them.
+		addRisk(fmt.Sprintf(backupsAtRisk, region), state.readable || step == metav1.RegionStoreStep_REGION_STORE_STEP_REMOVE)
 	}
 	if err == nil && len(state.imported) > 0 {
 		err = s.addLayers(ctx, impact, func(_ *meta.View, b *metav1.Blob) bool { return slices.Contains(state.imported, b.GetStore()) })
@@ -415,13 +407,12 @@ func (s regionService) preview(
 	return state, impact, err
 }
 
-func earlierBackupsAtRisk(clusters []string) string {
-	return "the backups of cluster " + strings.Join(clusters, " and ") + ", from before a restore, are not copied and may need this store"
-}
-
-func backupsAtRisk(region string) string {
-	return "the bucket or directory of region " + region + " may have the only copy of the backups and the audit archive"
-}
+const (
+	earlierBackupsAtRisk = "the backups of cluster %s, from before a restore, are not copied and may need this store: " +
+		"do NOT delete it while you need them"
+	backupsAtRisk = "the bucket or directory of region %s may have the only copy of the backups and the audit archive: do NOT delete it " +
+		"before you set another location in the backup section, restart each node, run `pontoon backup save`, and copy the audit archive"
+)
 
 // recordedOnlyIn returns a test for the layers that have a recorded copy in a region, and none in another usable store.
 func (s regionState) recordedOnlyIn(region string) func(*meta.View, *metav1.Blob) bool {

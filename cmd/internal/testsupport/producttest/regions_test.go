@@ -82,7 +82,7 @@ func (c *call) filledRegions(ctx context.Context) (values []string, _ error) {
 // startRegionRemoval removes a region, and gives up the backups from before a restore.
 func startRegionRemoval(ctx context.Context, api adminv1connect.RegionServiceClient, region string) error {
 	_, err := api.RemoveRegion(ctx, &adminv1.RemoveRegionRequest{Region: region})
-	if err != nil && strings.Contains(err.Error(), "from before a restore") {
+	if err != nil && strings.Contains(err.Error(), "from before a restore") && !strings.Contains(err.Error(), "still has nodes") {
 		_, err = api.RemoveRegion(ctx, &adminv1.RemoveRegionRequest{Region: region, Force: true})
 	}
 	return err
