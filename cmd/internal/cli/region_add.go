@@ -23,8 +23,10 @@ func newRegionAdd(a *app) *cobra.Command {
 			"or its entry now names another, empty location. With two stores, that first reads all layers in the other store.",
 		Example: "  pontoon region add eu us ap --wait 1h", Args: rangeArgs(1, meta.MaxRegionStores),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			// AddRegions reports the same errors.
-			before, _ := call(cmd.Context(), a, regionService, regionClient.ListRegions, &adminv1.ListRegionsRequest{})
+			before, err := call(cmd.Context(), a, regionService, regionClient.ListRegions, &adminv1.ListRegionsRequest{})
+			if err != nil { // A store could be replaced without the warning below.
+				return err
+			}
 			req := &adminv1.AddRegionsRequest{Regions: args, Force: force}
 			if _, err := call(cmd.Context(), a, regionService.withTimeout(noTimeout), regionClient.AddRegions, req); err != nil {
 				return err
