@@ -43,7 +43,7 @@ func (r *Registry) WatchNode(source func() NodeStats) error {
 		out.Gauge("pontoon_raft_last_index", "Last index in this node's log.", float64(s.Last))
 		out.Gauge("pontoon_raft_voters", "Voters in the cluster.", float64(s.Voters))
 		out.Gauge("pontoon_failure_tolerance",
-			"Voters that may still fail before writes stop. Unlike `pontoon status`, it ignores the state of their stores.",
+			"Voters that may still fail before writes stop. Unreachable regional stores can take a minute to count.",
 			float64(s.FailureTolerance))
 		out.Gauge("pontoon_queue_bytes", "Bytes of commands that wait on this node for the leader's log.", float64(s.QueueBytes))
 		out.Gauge("pontoon_leader_silence_seconds",

@@ -18,6 +18,9 @@ import (
 // scrapeTimeout limits each query that a metrics scrape makes of the node.
 const scrapeTimeout = 2 * time.Second
 
+// storesHealthyFor is how long scrapes rely on the result that all nodes reach enough regional stores.
+const storesHealthyFor = time.Minute
+
 // projectPageSize is how many projects a scrape reads in one view.
 const projectPageSize = 1000
 
@@ -101,11 +104,15 @@ func (r *registry) failureTolerance(ctx context.Context, s cluster.Status) int {
 	status.Regions = regions.ListRegionsResponse
 	// Collecting the jobs of all nodes is too expensive for each scrape of a healthy cluster. Only they show which regional stores
 	// a node reaches, however.
-	if regions.Added || slices.ContainsFunc(s.Members, cluster.Member.LacksStore) {
+	healthyAt := r.status.storesHealthyAt.Load()
+	due := regions.Added && (healthyAt == nil || time.Since(*healthyAt) >= storesHealthyFor)
+	if due || slices.ContainsFunc(s.Members, cluster.Member.LacksStore) {
 		status.Jobs = r.status.jobs.Collect(queryCtx, status.GetMembers())
 	}
-	verification.ApplyLinks(status, r.status.jobs.BrokenLinks(ctx, status.GetMembers()))
-	verification.ApplyStores(status)
+	tolerance := verification.ApplyMembers(status, r.status.jobs.BrokenLinks(ctx, status.GetMembers()))
+	if due && tolerance == s.FailureTolerance {
+		r.status.storesHealthyAt.Store(new(time.Now()))
+	}
 	return int(status.GetCluster().GetFailureTolerance())
 }
 

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"google.golang.org/grpc"
 
@@ -117,5 +118,17 @@ func TestNodeThatReachesTooFewRegionalStoresLowersTheTolerance(t *testing.T) {
 		return err == nil && regions.GetTwoCopies() && r.nodeStats().FailureTolerance == 1
 	})
 	must(t, errors.Join(os.Remove(dir+"/c-mount-b"), os.Remove(dir+"/c-mount-c")))
-	waitFor(t, "no node may fail", func() bool { return r.nodeStats().FailureTolerance == 0 })
+	if r.status.storesHealthyAt.Swap(new(time.Now().Add(time.Hour))) == nil {
+		t.Error("the healthy result was not cached")
+	}
+	waitFor(t, "the status tolerates no failure", func() bool {
+		status, err := r.status.Status(t.Context())
+		return err == nil && status.GetCluster().GetFailureTolerance() == 0
+	})
+	waitFor(t, "a scrape uses the cached result", func() bool { return r.nodeStats().FailureTolerance == 1 })
+	waitFor(t, "no node may fail, which is not cached", func() bool {
+		expired := new(time.Now().Add(-storesHealthyFor))
+		r.status.storesHealthyAt.Store(expired)
+		return r.nodeStats().FailureTolerance == 0 && r.status.storesHealthyAt.Load() == expired
+	})
 }

@@ -2,6 +2,7 @@ package server
 
 import (
 	"context"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/protobuf/types/known/durationpb"
@@ -32,6 +33,8 @@ type statusService struct {
 	checks   *checks.Checks
 	fleet    *fleet.Fleet // nil unless agents are enabled
 	draining <-chan struct{}
+	// storesHealthyAt is when a scrape last found in the jobs of all nodes that none has a problem, or nil.
+	storesHealthyAt atomic.Pointer[time.Time]
 }
 
 func (r *registry) openStatus(context.Context) error {

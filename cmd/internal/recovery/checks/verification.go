@@ -257,9 +257,9 @@ func (k *Checks) readOwnReplicaMarker(ctx context.Context, s *storage.Store) (re
 
 // AddMemberLosses completes the leader's results in s with the state of the members.
 func (k *Checks) AddMemberLosses(s *adminv1.GetStatusResponse, regions verification.Regions, brokenLinks [][]string) {
-	verification.ApplyLinks(s, brokenLinks)
 	s.Regions = regions.ListRegionsResponse
-	tolerance := verification.ApplyJobs(s, k.BackupDirectory() != "")
+	tolerance := verification.ApplyMembers(s, brokenLinks)
+	verification.ApplyJobs(s, k.BackupDirectory() != "")
 	p, members := s.GetProtection(), s.GetMembers()
 	primary := k.storage.Stores.Primary()
 	sharedStore := !k.storeInDataDir[primary]

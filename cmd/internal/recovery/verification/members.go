@@ -28,8 +28,9 @@ func isHealthy(m *adminv1.Member) bool {
 	return m.GetLastContact() != nil && m.GetLastContact().AsDuration() < maxLeaderSilence && m.GetWriteProblem() == ""
 }
 
-// ApplyLinks counts one end of each of the jobs.Node.BrokenLinks as failed, so that the healthy voters all reach each other.
-func ApplyLinks(s *adminv1.GetStatusResponse, broken [][]string) {
+// ApplyMembers lowers the failure tolerance in s for voters without a usable store, and for one end of each of the
+// jobs.Node.BrokenLinks, so that the healthy voters all reach each other. It returns the tolerance for AddNodeLoss.
+func ApplyMembers(s *adminv1.GetStatusResponse, broken [][]string) (tolerance int) {
 	for i, m := range s.GetMembers() {
 		for _, other := range s.GetMembers() {
 			if !isHealthy(m) || !isHealthy(other) || !slices.Contains(broken[i], other.GetId()) {
@@ -41,10 +42,6 @@ func ApplyLinks(s *adminv1.GetStatusResponse, broken [][]string) {
 			}
 		}
 	}
-}
-
-// ApplyStores is the part of ApplyJobs that counts voters without a usable store as failed.
-func ApplyStores(s *adminv1.GetStatusResponse) (tolerance int) {
 	tolerance = int(s.GetCluster().GetFailureTolerance())
 	for _, m := range s.GetMembers() {
 		if problem := storeProblem(s, m); problem != "" && isHealthy(m) {
@@ -61,10 +58,9 @@ func ApplyStores(s *adminv1.GetStatusResponse) (tolerance int) {
 	return tolerance
 }
 
-// ApplyJobs lowers the failure tolerance and the protection in s according to the jobs of all members. It returns the tolerance for
-// AddNodeLoss. inDirectory is true if the backups are in a directory that holds no store.
-func ApplyJobs(s *adminv1.GetStatusResponse, inDirectory bool) (tolerance int) {
-	tolerance = ApplyStores(s)
+// ApplyJobs lowers the protection in s according to the jobs of all members. inDirectory is true if the backups are in a directory that
+// holds no store.
+func ApplyJobs(s *adminv1.GetStatusResponse, inDirectory bool) {
 	losses := s.GetProtection().GetLosses()
 	if inDirectory && len(s.GetMembers()) > 1 {
 		losses[0] = worse(losses[0], directoryLoss(s))
@@ -85,7 +81,6 @@ func ApplyJobs(s *adminv1.GetStatusResponse, inDirectory bool) (tolerance int) {
 			losses[i] = worse(l, &adminv1.Loss{Detail: "a restore may load another copy of this cluster", Advice: otherJobAdvice})
 		}
 	}
-	return tolerance
 }
 
 // storeProblem returns why the store of m accepts no push, or "". A failure that affects all voters is not a problem of a member.

@@ -108,13 +108,15 @@ func TestTheLossOfARegionDependsOnWhatEveryMemberReaches(t *testing.T) {
 			s.Members = append(s.Members, &adminv1.Member{Id: name, Name: name, Region: name, Voter: true, LastContact: durationpb.New(0)})
 			s.Regions.Stores = append(s.Regions.Stores, &adminv1.RegionStore{Region: name, State: "filled"})
 		}
+		broken := make([][]string, len(s.GetMembers()))
 		switch fault {
 		case "link":
-			ApplyLinks(s, [][]string{nil, {"ap"}, {"us"}})
+			broken = [][]string{nil, {"ap"}, {"us"}}
 		case "store":
 			s.Jobs = []*adminv1.JobHealth{{Node: "us", Problems: []*adminv1.JobProblem{{Id: jobs.RegionStore, Resource: "region/ap"}}}}
 		}
-		AddNodeLoss(p, s.GetMembers(), ApplyJobs(s, false), Separate)
+		ApplyJobs(s, false)
+		AddNodeLoss(p, s.GetMembers(), ApplyMembers(s, broken), Separate)
 		regions.AddLosses(p, s.GetMembers(), false)
 		want := map[string]bool{lossOfNode: fault != "link", lossOfRegionalStore: fault != "store", lossOfWholeRegion: fault == ""}
 		for _, l := range p.GetLosses() {

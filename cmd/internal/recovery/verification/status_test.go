@@ -99,7 +99,8 @@ func TestTheLossesDependOnEveryMember(t *testing.T) {
 		default:
 			s.Jobs = append([]*adminv1.JobHealth{{Name: id, Node: "0", Problems: []*adminv1.JobProblem{{Id: id}}}}, s.GetJobs()...)
 		}
-		AddNodeLoss(p, s.GetMembers(), ApplyJobs(s, true), Separate)
+		ApplyJobs(s, true)
+		AddNodeLoss(p, s.GetMembers(), ApplyMembers(s, make([][]string, len(s.GetMembers()))), Separate)
 		if id == "backup-directory" && !p.GetLosses()[1].GetNotChecked() {
 			t.Errorf("a failed listing proves nothing, but got %v", p)
 		}
@@ -122,7 +123,7 @@ func TestTheToleranceIgnoresNewRegionsAndRejectionsOfAllVoters(t *testing.T) {
 			s.Members = append(s.Members, &adminv1.Member{Name: name, Region: "us", Voter: true, LastContact: durationpb.New(0)})
 			s.Jobs = append(s.Jobs, &adminv1.JobHealth{Node: name, Problems: []*adminv1.JobProblem{{Id: c.id}}})
 		}
-		ApplyJobs(s, false)
+		ApplyMembers(s, make([][]string, len(s.GetMembers())))
 		if got := s.GetCluster().GetFailureTolerance(); got != c.want {
 			t.Errorf("%+v: got %d", c, got)
 		}
@@ -158,7 +159,7 @@ func TestTheToleranceCountsOnlyVotersThatReachTheStorage(t *testing.T) {
 			}
 			s.Jobs = append(s.Jobs, &adminv1.JobHealth{Node: node, Problems: []*adminv1.JobProblem{p}})
 		}
-		tolerance := ApplyJobs(s, false)
+		tolerance := ApplyMembers(s, make([][]string, len(s.GetMembers())))
 		if got := s.GetCluster().GetFailureTolerance(); got != c.want || (tolerance > 0) != (c.want > 0) {
 			t.Errorf("%+v: got %d and %d", c, got, tolerance)
 		}
