@@ -7,8 +7,9 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// InUse reports whether there is evidence that a repository is in use here: it was pulled or pushed to, it is replicated back to the
-// old registry, or the store's migration has begun. remote names the old registry, and is empty if that name is unknown.
+// InUse reports whether an import must treat a repository as in use here. That is always so once the store's migration has begun.
+// If remote names a Harbor, a pull, a push or a rule back to it is sufficient, because Harbor's retention cannot see that use.
+// distribution deletes tags only on request, and released scripts expect a pass to repeat that after a test pull.
 // A result of false proves nothing, because clients can switch without sending a request.
 func (s Seen) InUse(remote, repository string) (bool, error) {
 	migrates := func(a Adopted) bool { return a.Name == s.store && a.IsSettling }
@@ -16,9 +17,11 @@ func (s Seen) InUse(remote, repository string) (bool, error) {
 		return !m.GetRule().GetPull() && policy.Covers([]string{m.GetRule().GetRepositories()}, repository)
 	}
 	stores, _ := s.v.AdoptedStores() // errors are kept in rows.err
+	if migrating := slices.ContainsFunc(stores, migrates); migrating || remote == "" {
+		return migrating, s.v.err
+	}
 	rules, _ := s.v.Mirrors().Using(remote)
-	used := slices.ContainsFunc(stores, migrates) || slices.ContainsFunc(rules, pushesBack) ||
-		s.wasPulled(repository) || s.hasOwnTag(repository)
+	used := slices.ContainsFunc(rules, pushesBack) || s.wasPulled(repository) || s.hasOwnTag(repository)
 	return used, s.v.err
 }
 

@@ -192,7 +192,7 @@ func TestLaterPassSyncsAndPreservesLocalChanges(t *testing.T) {
 	s.do(`delete_tag {repository: %q tag: "removed-moved"}`, app)
 	s.do(`delete_manifest {repository: %q digest: %+q}`, app, digestOfText(unwanted).Bytes())
 
-	s.pass("delete_tags: true", "manifests: 1 blobs: 1 new_tags: 2 moved_tags: 2 deleted_tags: 1 unchanged_tags: 5 kept_tags: 3", "deleted team/app deleted",
+	s.pass("", "manifests: 1 blobs: 1 new_tags: 2 moved_tags: 2 deleted_tags: 1 unchanged_tags: 5 kept_tags: 3", "deleted team/app deleted",
 		"kept team/whole v1|whole repository was deleted", "kept team/app earlier", "kept team/app both|"+digestOfText(v2).String(), manifestNote(noteDeleted, retracted, ""), "deleted team/whole "+digestOfText(v1).String())
 	want := map[string]string{
 		"same": v1, "moved": v2, "renewed": v1, "ours": ours, "both": ours, "ours-deleted": ours, "removed-moved": v2, "new": v2, "earlier": earlier, "confirmed": v1,

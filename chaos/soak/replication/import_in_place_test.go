@@ -137,8 +137,7 @@ func checkInPlaceImport(t *testing.T, kind peerregistry.Kind, place peerregistry
 		t.Error("the old registry is not read-only")
 	}
 	before := fingerprint(t, place)
-	importInPlace(d.Nodes[1], "", "imported 2 manifests", "of 5 repositories", "1 new, 1 moved, 0 deleted, 5 unchanged, 2 kept")
-	importInPlace(d.Nodes[1], "--delete-tags", "1 deleted", "pontoon tag restore team/app:doomed")
+	importInPlace(d.Nodes[1], "", "imported 2 manifests", "of 5 repositories", "1 new, 1 moved, 1 deleted, 5 unchanged, 1 kept")
 	for _, n := range d.Nodes {
 		here.ExpectAll(t, n.Name, harness.NewClient(n.URL()))
 		n.ExpectGet(http.StatusNotFound, "/v2/team/app/manifests/doomed")
