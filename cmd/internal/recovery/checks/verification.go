@@ -74,11 +74,6 @@ func (k *Checks) verificationConfig(ctx context.Context, a storage.Roles) verifi
 	}
 	if k.storage.Backups.Archive != nil {
 		c.Primary, c.PrimaryName = k.primarySite(a), k.primaryName()
-		c.UsesAnotherStore = func(ctx context.Context, clusterID string) bool {
-			inBackups, _ := outdated.ReadProgress(ctx, clusterID, k.storage.Backups.Archive) // After an error, the result is false.
-			inStore, err := outdated.ReadProgress(ctx, clusterID, a.Primary.Archive)
-			return inBackups.Incarnation != 0 && inStore.Incarnation == 0 && err == nil
-		}
 	}
 	if k.storage.Stores.HasReplica() {
 		c.Replica = k.replicaSite(a)

@@ -40,8 +40,6 @@ type Config struct {
 	StoresChanged func(context.Context) bool
 	// SecretAtRisk reports whether a restore needs a cluster secret that is only in the data directory. It may be nil.
 	SecretAtRisk func(context.Context) bool
-	// UsesAnotherStore reports whether a cluster shares only the backup location, as staging may. It may be nil.
-	UsesAnotherStore func(ctx context.Context, clusterID string) bool
 	// PrimaryName is the name of Primary's store in messages. The default is "the primary store".
 	PrimaryName string
 	Logger      *slog.Logger
