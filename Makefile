@@ -52,6 +52,8 @@ MISTAKES = -mistakes.seed=$(or $(SEED),0) -mistakes.pairs=$(PAIRS) -mistakes.wit
 
 TIMES  ?= 20
 KILLS  ?= 20
+# SHARD=2/4 runs the second of four parts of a target in SHARDED.
+SHARD  := 1/1
 
 # No target is a file.
 .PHONY: $(shell sed -n 's/^\([a-z][a-z0-9-]*\):.*/\1/p' $(firstword $(MAKEFILE_LIST)))
@@ -159,7 +161,8 @@ test-tools:
 	$(SCRATCH) $(TEST) ./chaos/{bench,check,exhibits,proxy} ./chaos/internal/... $(TOOLS)
 
 race: install-test build ## run all concurrent tests with the race detector
-	$(SCRATCH) .ci/race all -parallel $(PARALLEL)
+	all=$$(.ci/race list | sed 's,^,./,'); folders=$$(.ci/shard $(SHARD) words $(SLOWEST) $$all); \
+		$(SCRATCH) .ci/race all -parallel $(PARALLEL) $$folders
 
 race-ci:
 	$(SCRATCH) .ci/race ci -parallel $(PARALLEL)
@@ -218,11 +221,15 @@ NIGHTLY = $(SOAK) conformance docker containerd chaos 'chaos REGIONS=3 DURATION=
 nightly-jobs: ## list the arguments of make for each nightly job
 	@printf '%s\n' $(NIGHTLY)
 
-# make docker, drill, runbook, chaos and browser include these folders.
-qualify: export IN_OTHER_JOBS := docs browser
+# make qualify divides each of these targets into the given number of shards, of at most about 30 minutes on two cores.
+SHARDED = test-full/3 race/5 docker/2 chaos-exhibits/10 dialects/3 drill/5 installs/4 e2e-kubernetes/4
+shards  = $(foreach n,$(notdir $(filter $(1)/%,$(SHARDED))),$(foreach k,$(shell seq $(n)),'$(1) SHARD=$(k)/$(n)'))
+
+# make docker, drill, runbook, chaos and browser include these folders, and make mistakes includes the tests marked //test:unpaired.
+qualify: export IN_OTHER_JOBS := docs browser unpaired
 qualify: PARTS := $(filter-out $(addprefix chaos/soak/,clients drill runbook upgrade),$(PARTS))
 qualify: ## as root: run the next 45 minutes of the tests that a release must pass, and record the results (SINCE=commit, ONLY=regexp, LIMIT=seconds)
-	@.ci/qualify $(NIGHTLY) drill runbook installs e2e-compose e2e-kubernetes
+	@.ci/qualify $(foreach job,$(NIGHTLY) drill runbook installs e2e-compose e2e-kubernetes,$(or $(call shards,$(job)),$(job)))
 
 soak: build faults previous ## run each folder of chaos/soak, an hour of make product, and make browser, test-full and race (PART=chaos/soak/FOLDER runs one folder)
 ifdef PART
@@ -234,12 +241,14 @@ else
 endif
 
 test-full: tools build faults previous ## as root: run the tests of the product's packages and the end-to-end tests of make check at full length
-	@$(MAKE) test BRIEF=
-	@$(MAKE) test-services test-system test-tools kube
+	@targets=$$(.ci/shard $(SHARD) words test-services test-system test test-tools kube); \
+		for target in $$targets; do $(MAKE) $$target BRIEF=; done
 
 docker: e2e-tools build faults ## as root: push, pull and log in with Docker and all other clients, while leaders are killed and connections are cut
-	LONG=1 $(E2E) -timeout 3h -parallel 1 ./chaos/soak/clients
+	run=$$(.ci/shard $(SHARD) tests chaos/soak/clients); LONG=1 $(E2E) -timeout 3h -parallel 1 ./chaos/soak/clients -run "$$run"
+ifeq ($(dir $(SHARD)),$(notdir $(SHARD))/) # the last shard
 	run=$$(.ci/marked docker chaos/e2e); LONG=1 $(E2E) -timeout 30m ./chaos/e2e -run "$$run"
+endif
 
 containerd: e2e-tools build faults ## as root: test agents, pull-through caches and offline pulls with containerd, and Docker Content Trust
 	LONG=1 $(E2E) -timeout 1h -parallel 1 ./chaos/containerd
@@ -260,13 +269,14 @@ endif
 		$(if $(PAUSES),-chaos.pauses=$(PAUSES)) -chaos.regions=$(or $(REGIONS),1) $(if $(SHARED),-chaos.shared)
 
 chaos-exhibits: install-test ## check that the tests detect each defect in chaos/exhibits (ONLY=regexp)
-	env -u PONTOON_TEST_BIN go run ./chaos/exhibits $(if $(ONLY),-only='$(ONLY)')
+	run=$$(.ci/shard $(SHARD) exhibits chaos/exhibits); env -u PONTOON_TEST_BIN go run ./chaos/exhibits -only=$(if $(ONLY),'$(ONLY)',"$$run")
 
 churn: install-test build ## add, remove, kill, copy and restore nodes under load, as operators and autoscalers do (SEED, CYCLES, KINDS=terminate,...)
 	$(E2E) -timeout 2h ./chaos/soak/churn -cycles=$(or $(CYCLES),0) -kinds=$(KINDS) $(if $(SEED),-seed=$(SEED))
 
 drill: install-test build ## test restores, garbage collection, a failover to a standby site and an emptied bucket under load; includes make mistakes
-	LONG=1 $(E2E) -timeout 2h ./chaos/soak/drill $(MISTAKES)
+	skip=$(if $(filter unpaired,$(IN_OTHER_JOBS)),$$(.ci/marked unpaired chaos/soak/drill)); \
+		run=$$(.ci/shard $(SHARD) tests chaos/soak/drill "$$skip"); LONG=1 $(E2E) -timeout 2h ./chaos/soak/drill -run "$$run" $(MISTAKES)
 
 mistakes: build $(if $(filter s3,$(STORE)),install-test faults) ## apply a batch of pairs of operator mistakes, and follow the printed advice (SEED; PAIRS=all, alone or store-full+exchanged,...; WITH=exchanged,...; STORE=s3)
 	run=$$(.ci/marked mistakes chaos/soak/drill); $(SCRATCH) $(E2E) -timeout 2h ./chaos/soak/drill -run "$$run" $(MISTAKES)
@@ -291,7 +301,7 @@ runbook: install-test install-soak build previous ## as root: run the commands o
 	$(SCRATCH) $(E2E) -timeout 1h -parallel $(PARALLEL) ./chaos/docs ./chaos/soak/runbook
 
 installs: install-test install-soak build ## as root: test make release, go install, and the Debian package on three hosts with systemd
-	$(E2E) -timeout 2h ./chaos/install
+	run=$$(.ci/shard $(SHARD) tests chaos/install); $(E2E) -timeout 2h ./chaos/install -run "$$run"
 
 browser: install-test install-browser install-accessibility build site ## test the whole console and the site with Chromium and axe-core (SHOTS=folder, STAY=10m)
 	skip=$$(.ci/marked screenshots chaos/browser); \
@@ -301,8 +311,9 @@ e2e-kubernetes: install-test install-helm build previous ## run the Kubernetes g
 	@.ci/install kubernetes-clients $(if $(E2E_KUBECONFIG),,kubernetes)
 	go build -o $(BIN)/trivydb ./chaos/internal/trivydb
 	go -C chaos/kube test -c -o $(BIN)/kube-e2e.test ./e2e
-	skip=$$(.ci/marked compose chaos/kube/e2e); cd chaos/kube/e2e; E2E_KUBECONFIG='$(abspath $(E2E_KUBECONFIG))' \
-		./cluster kubernetes $(BIN)/kube-e2e.test -test.v -test.timeout 3h -test.run '$(value ONLY)' -test.skip "$$skip"
+	skip=$$(.ci/marked compose chaos/kube/e2e); run=$$(.ci/shard $(SHARD) tests chaos/kube/e2e "$$skip"); \
+		cd chaos/kube/e2e; E2E_KUBECONFIG='$(abspath $(E2E_KUBECONFIG))' \
+		./cluster kubernetes $(BIN)/kube-e2e.test -test.v -test.timeout 3h -test.run $(if $(value ONLY),'$(value ONLY)',"$$run") -test.skip "$$skip"
 
 e2e-compose: install-test install-compose build ## as root, with cgroup v1: run the Compose file on a new Docker engine
 	go build -o $(BIN)/trivydb ./chaos/internal/trivydb
@@ -316,7 +327,7 @@ conformance: install-test build ## run the OCI conformance suite TIMES (20) time
 		$(if $(RESTARTING),-restarting) $(if $(RULES),-rules)
 
 dialects: install-test ## test storage, garbage collection and backups against a simulation of each S3 service
-	run=$$(.ci/marked dialects blobs/s3 cmd/internal/*); \
+	run=$$(.ci/shard $(SHARD) marked dialects blobs/s3 cmd/internal/*); \
 	go test -count=1 -timeout 2h $$(grep -rlx //test:dialects blobs cmd | xargs dirname | sed 's,^,./,') -run "$$run" -dialects
 
 product: ## compare the whole product with its model on new seeds for DURATION (5m), and save each failure as a test (SEED)

@@ -161,15 +161,18 @@ func checkBackups(t *testing.T, s *Store) {
 // TestTheSuiteOfAllStoresPassesInEachDialect runs the full blobstest suite against every dialect and service.
 //
 //test:dialects
-func TestTheSuiteOfAllStoresPassesInEachDialect(t *testing.T) {
+func TestTheSuiteOfAllStoresPassesInEachDialect(t *testing.T) { suiteInEachDialect(t, false) }
+
+//test:dialects
+func TestTheSuiteOfAllStoresPassesInEachDialectWithTLS(t *testing.T) { suiteInEachDialect(t, true) }
+
+func suiteInEachDialect(t *testing.T, secure bool) {
 	if !*wholeSuite {
 		t.Log("NOT RUN: make dialects takes the minutes that it needs")
 		return
 	}
 	for _, name := range append(blobstest.Dialects(), blobstest.Services()...) {
-		for _, secure := range []bool{false, true} {
-			t.Run(fmt.Sprintf("%s,tls=%v", name, secure), func(t *testing.T) { suiteIn(t, name, secure) })
-		}
+		t.Run(name, func(t *testing.T) { suiteIn(t, name, secure) })
 	}
 }
 

@@ -2,7 +2,6 @@ package install
 
 import (
 	"debug/buildinfo"
-	"flag"
 	"path/filepath"
 	"runtime"
 	"strings"
@@ -13,8 +12,6 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/internal/releasecheck"
 )
 
-var releaseCold = flag.Bool("release.cold", true, "build the second release with an empty build cache")
-
 // cloned returns a clone of this repository whose main branch is the current commit.
 func cloned(t *testing.T) string {
 	t.Helper()
@@ -23,16 +20,29 @@ func cloned(t *testing.T) string {
 	return dir
 }
 
-// TestInstallsOfAWholeRelease verifies that make release is reproducible in two clones that differ in path, file modes,
-// time zone and Go settings, and checks the artifacts.
-func TestInstallsOfAWholeRelease(t *testing.T) {
+// releaseTwice verifies that make release is reproducible in two clones that differ in path, file modes, time zone, Go
+// settings and env. It returns the first clone. If systems is empty, it builds for all systems.
+func releaseTwice(t *testing.T, systems string, env ...string) string {
+	t.Helper()
 	one, other := cloned(t), cloned(t)
-	releasecheck.Bash(t, one, nil, "make release")
-	env := []string{"TZ=Asia/Tokyo"}
-	if *releaseCold {
-		env = append(env, "GOCACHE="+t.TempDir(), "GOAMD64=v2")
-	}
-	releasecheck.Bash(t, other, env, `chmod -R go= .; umask 077; make release; diff -r dist "$1/dist"`, one)
+	releasecheck.Bash(t, one, nil, `make release SYSTEMS="$1"`, systems)
+	env = append(env, "TZ=Asia/Tokyo", "GOAMD64=v2")
+	releasecheck.Bash(t, other, env, `chmod -R go= .; umask 077; make release SYSTEMS="$1"; diff -r dist "$2/dist"`, systems, one)
+	return one
+}
+
+// Each operating system has its own test, because building all of them twice takes too long for one shard.
+func TestLinuxReleaseIsReproducibleWithAnEmptyCache(t *testing.T) {
+	releaseTwice(t, "linux/amd64,linux/arm64", "GOCACHE="+t.TempDir())
+}
+
+func TestMacOSReleaseIsReproducibleWithAnEmptyCache(t *testing.T) {
+	releaseTwice(t, "darwin/amd64,darwin/arm64", "GOCACHE="+t.TempDir())
+}
+
+// TestInstallsOfAWholeRelease verifies that a release for all systems is reproducible, and checks the artifacts.
+func TestInstallsOfAWholeRelease(t *testing.T) {
+	one := releaseTwice(t, "")
 	dist := filepath.Join(one, "dist")
 	t.Log("both clones produce\n" + releasecheck.Bash(t, dist, nil, "cat SHA256SUMS; ls -l"))
 

@@ -26,14 +26,15 @@ const archived = "gc:\n  unsafeshort: true\n  grace: 5s\n  delay: 3s\n  orphans:
 // a point-in-time restore, and a restore of the latest state.
 func TestALostClusterIsRestoredFromItsBucket(t *testing.T) {
 	t.Parallel()
-	restoreLostCluster(t, harness.NewBucket(t), 8*time.Second)
+	during := 8 * time.Second
+	if harness.Long {
+		during = 5 * time.Minute
+	}
+	restoreLostCluster(t, harness.NewBucket(t), during)
 }
 
 // restoreLostCluster pushes for the given time both before and after the restore point.
 func restoreLostCluster(t *testing.T, store harness.Store, during time.Duration) {
-	if harness.Long {
-		during = 5 * time.Minute
-	}
 	d := harness.NewCluster(t, store, harness.Options{ExtraYAML: archived, DrainDelay: "1s"})
 	d.Nodes[0].MustCLI("snapshot", "save")
 	l := &lostCluster{t: t, d: d, traffic: &loadgen.Traffic{URL: d.URL(), PushInterval: harness.FullOrBrief(50*time.Millisecond, 500*time.Millisecond)}}

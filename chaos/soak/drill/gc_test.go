@@ -19,16 +19,24 @@ import (
 // must be intact on every node, and the bucket must end up with exactly their blobs.
 func TestGarbageIsCollectedUnderLoad(t *testing.T) {
 	t.Parallel() // the test spends most of its time waiting
-	collectUnderLoad(t, harness.NewBucket(t), harness.GCConfig{Duration: 45 * time.Second, Grace: 5 * time.Second, Delay: 3 * time.Second, TrashKeep: 2 * time.Second,
-		BackupYAML: []string{"  enabled: false"}})
+	collectUnderLoad(t, harness.NewBucket(t), harness.GCConfig{Duration: gcDuration(45 * time.Second), Grace: 5 * time.Second, Delay: 3 * time.Second,
+		TrashKeep: 2 * time.Second, BackupYAML: []string{"  enabled: false"}})
 }
 
 // TestGarbageIsCollectedUnderLoadWithBackups runs the same test while backups are taken and retired. A blob that a
 // backup may need must stay until the backup is retired, and no longer. The trash is disabled, as in an upgraded cluster.
 func TestGarbageIsCollectedUnderLoadWithBackups(t *testing.T) {
 	t.Parallel()
-	collectUnderLoad(t, harness.NewBucket(t), harness.GCConfig{Duration: 30 * time.Second, Grace: 5 * time.Second, Delay: 3 * time.Second,
+	collectUnderLoad(t, harness.NewBucket(t), harness.GCConfig{Duration: gcDuration(30 * time.Second), Grace: 5 * time.Second, Delay: 3 * time.Second,
 		BackupYAML: []string{"  enabled: true", `  schedule: "@every 10s"`, "  keep: 1", "  keepfor: 20s"}})
+}
+
+// gcDuration returns ten minutes with LONG=1, and otherwise short.
+func gcDuration(short time.Duration) time.Duration {
+	if harness.Long {
+		return 10 * time.Minute
+	}
+	return short
 }
 
 // killEvery is the interval between kills of the leader.
@@ -36,9 +44,6 @@ const killEvery = 20 * time.Second
 
 func collectUnderLoad(t *testing.T, b harness.Inventory, g harness.GCConfig) {
 	workers, pullers, images := harness.FullOrBrief(6, 2), harness.FullOrBrief(4, 1), harness.FullOrBrief(240, 80)
-	if harness.Long {
-		g.Duration = 10 * time.Minute
-	}
 	d := harness.NewCluster(t, b, harness.Options{ExtraYAML: g.YAML(), DrainDelay: "1s"})
 	m := newGCLoad(d.URL(), "mill", g.Grace, images)
 	c := &gcDriver{t: t, d: d}

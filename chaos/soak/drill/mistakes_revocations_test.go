@@ -29,6 +29,7 @@ var accessChanges = []accessChange{
 // replica and a failover must both ask before they undo a revocation, and neither may ask because of a grant (M6).
 //
 //test:mistakes
+//test:unpaired
 func TestRecoveriesNoticeLostRevocations(t *testing.T) {
 	for _, change := range harness.FullOrBrief(accessChanges, accessChanges[:2]) {
 		t.Run(change.name, func(t *testing.T) {

@@ -27,6 +27,7 @@ var singleMistakes = map[string]func(*pairRun){
 // TestSingleMistakes checks that Pontoon reports or repairs each of singleMistakes (M7).
 //
 //test:mistakes
+//test:unpaired
 func TestSingleMistakes(t *testing.T) {
 	for name, mistake := range harness.FullOrBrief(singleMistakes, nil) {
 		t.Run(name, func(t *testing.T) {
