@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/pontoon-registry/pontoon/api/admin"
+	"github.com/pontoon-registry/pontoon/cluster/refusal"
 	"github.com/pontoon-registry/pontoon/cmd/config"
 	checkupv1 "github.com/pontoon-registry/pontoon/proto/pontoon/checkup/v1"
 )
@@ -22,11 +23,11 @@ import (
 type isolatedPeer struct{ grpc.ClientConnInterface }
 
 func (p isolatedPeer) Invoke(ctx context.Context, method string, req, res any, opts ...grpc.CallOption) error {
-	err := p.ClientConnInterface.Invoke(ctx, method, req, res, opts...)
-	if list, ok := req.(*checkupv1.ListJobsRequest); ok {
+	if list, ok := req.(*checkupv1.ListJobsRequest); ok && len(list.GetPing()) > 0 {
 		res.(*checkupv1.ListJobsResponse).Unreachable = list.GetPing()
+		return nil // A real call could time out, and would then report no broken link.
 	}
-	return err
+	return p.ClientConnInterface.Invoke(ctx, method, req, res, opts...)
 }
 
 func TestMissingStoresAndBrokenLinksLowerTheTolerance(t *testing.T) {
@@ -71,7 +72,12 @@ func TestMissingStoresAndBrokenLinksLowerTheTolerance(t *testing.T) {
 		waitFor(t, "no node may fail", func() bool { return r.nodeStats().FailureTolerance == 0 })
 	}
 	for _, r := range nodes {
-		if err := r.node.PrepareLeave(t.Context(), false, nil); err == nil || !strings.Contains(err.Error(), "writes would stop") {
+		var err error
+		waitFor(t, "a leader decides on the leave", func() bool {
+			err = r.node.PrepareLeave(t.Context(), false, nil)
+			return !refusal.IsUnavailable(err)
+		})
+		if err == nil || !strings.Contains(err.Error(), "writes would stop") {
 			t.Errorf("a leave returned %v", err)
 		}
 	}
