@@ -174,10 +174,9 @@ func (ev *evaluator) revokedUnderFormerTag(rule admissionRule, d Digest) bool {
 	return ev.failsByRevocation(rule, d) && (appliesToAnyTag(rule, tags) || (tagsUnknown && ev.revokedForSigners(requirement, d)))
 }
 
-// mayLackIndexHistory reports whether a manifest was part of a revoked and deleted index, whose former tags may have expired.
+// mayLackIndexHistory reports whether a manifest was part of a deleted index, whose former tags may have expired.
 func (ev *evaluator) mayLackIndexHistory(d Digest) bool {
-	isRevoked := func(index Digest) bool { return ev.imageRevoked(index) != nil }
-	return ev.system.GetHistoryExpired() != nil && slices.ContainsFunc(ev.deletedIndexes(d), isRevoked)
+	return ev.system.GetHistoryExpired() != nil && len(ev.deletedIndexes(d)) > 0
 }
 
 // hadRevokedSignature reports whether a manifest has a revoked signature by a signer of a rule, or had one before its eviction.

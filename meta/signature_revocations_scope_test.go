@@ -275,6 +275,13 @@ func TestARevocationOutlastsARestoreRightAfterAnUpgrade(t *testing.T) {
 }
 
 func TestARevocationOutlastsTheHistoryOfItsIndex(t *testing.T) {
+	for _, revoked := range []string{"index", "platform"} {
+		t.Run(revoked, func(t *testing.T) { checkRevocationAfterExpiry(t, revoked) })
+	}
+}
+
+func checkRevocationAfterExpiry(t *testing.T, revoked string) {
+	t.Helper()
 	c := newAdmissionFixture(t, twoSigners+strings.Replace(signedPulls, "}", ` tags: "prod"}`, 1))
 	platform, shared := c.release("platform"), c.release("shared")
 	c.releaseIndex(shared)
@@ -282,7 +289,7 @@ func TestARevocationOutlastsTheHistoryOfItsIndex(t *testing.T) {
 	signature := c.sign(index, "ci")
 	c.examine(app, index)
 	c.must(c.move(index))
-	c.must(c.revoke("IMAGE", index.Bytes(), ""))
+	c.must(c.revoke("IMAGE", map[string]Digest{"index": index, "platform": platform}[revoked].Bytes(), ""))
 	c.remove(signature)
 	c.remove(index)
 	c.pulls("", platform, "denied")
