@@ -49,7 +49,7 @@ func (s *statusService) addNotices(v *meta.View, out *adminv1.GetStatusResponse)
 	scans, scansErr := scanNotices(v)
 	remotes, remotesErr := s.remoteNotices(v)
 	caches, cachesErr := noticesOf(v, s.fetcher)
-	out.Notices = slices.Concat(lifecycle, webhooks, mirrors, scans, remotes, caches)
+	out.Notices = slices.Concat(out.GetNotices(), lifecycle, webhooks, mirrors, scans, remotes, caches)
 	out.ScanAdvice = noticeTexts(scans)
 	return cmp.Or(lifecycleErr, webhooksErr, mirrorsErr, scansErr, remotesErr, cachesErr)
 }

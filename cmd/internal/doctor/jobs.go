@@ -91,6 +91,11 @@ const maxLostImages = 5
 // diagnoseProtection reports lost images, and the losses that the registry would not survive. Those are notes, because a
 // protection that is configured and fails is a problem of its job.
 func diagnoseProtection(s *adminv1.GetStatusResponse) (out findings) {
+	for _, notice := range s.GetNotices() {
+		if slices.Contains(notice.GetOrigin().GetIds(), jobs.MissingRevocation) { // A warning would change the exit code after a drill.
+			out = append(out, note("protection", "%s", notice.GetText())...)
+		}
+	}
 	p := s.GetProtection()
 	for _, loss := range p.GetLosses() {
 		if loss.GetSurvivable() || loss.GetKind() == "node" { // the quorum check covers the loss of a node

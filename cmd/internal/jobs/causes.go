@@ -29,9 +29,11 @@ const (
 	Outdated       = "outdated"
 	OtherCopy      = "other-copy"
 	Recovered      = "recovered"
-
-	MissingRevocation = "missing-revocation"
 )
+
+// MissingRevocation is the ID in the origin of the notices about revocations in copies of the cluster. No job reports it, because
+// a drill must not change the exit codes of production.
+const MissingRevocation = "missing-revocation"
 
 // resources has the resource that a job works on, for the problems that name none.
 var resources = map[string]string{

@@ -47,11 +47,9 @@ func (g *Guard) examine(ctx context.Context, d depth, l Location, before finding
 	// A follower does not read the stores regularly. If its leader has missed a takeover, the leader pauses the cluster.
 	watching := before.isRecent() || own.system.GetLeader() != g.cfg.Node.ID()
 	f := evaluate(l, r, own, before, watching)
-	f.readOtherClusters(readCtx, l.Heads, own, before)
-	// A cluster that has been watching the store had no outage, whatever the clock of a drill shows.
-	mayBeReplaced := f.Successor.Cause.IsTakeover() || d.thorough || !before.isRecent() || before.othersUnread
-	if mayBeReplaced && l.Role != succession.Backups {
-		f.addOtherClusters(own)
+	needsOthers := f.Successor.Cause.IsTakeover() || d.thorough || !before.isRecent() || before.othersUnread
+	if needsOthers && l.Heads != nil && l.Role != succession.Backups {
+		f.addOtherClusters(readCtx, l.Heads, own, before)
 	}
 	return f, nil
 }

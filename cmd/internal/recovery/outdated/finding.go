@@ -32,11 +32,8 @@ type finding struct {
 	writtenTo string
 	// missingRevocation is the wall time of the last revocation that the cluster lacks, or 0.
 	missingRevocation int64
-	// allHeads has the heads of all clusters. They are from an earlier comparison if othersUnread is true.
-	allHeads     map[string]head
+	// othersUnread is true if the next comparison must retry addOtherClusters.
 	othersUnread bool
-	// revoking has the heads of the clusters that were restored from this one, and have a revocation that no operator has accepted.
-	revoking []head
 	// later lists the later incarnations of this cluster.
 	later []backup.Position
 }

@@ -58,6 +58,9 @@ type head struct {
 	cluster string
 }
 
+// isGuest reports whether a guest has written the head. Such a head is only reported (OUTDATED-9).
+func (h head) isGuest() bool { return strings.HasSuffix(h.cluster, backup.GuestSuffix) }
+
 func (h head) position() backup.Position {
 	return backup.Position{Incarnation: h.Incarnation, Life: h.Life, Index: h.Last.Index, Entry: h.Entry, WallTime: h.Last.Time}
 }
@@ -115,8 +118,8 @@ type Progress struct {
 	heads     map[string]head
 }
 
-// ReadProgress reads the heads of a cluster, for commands that run without a node. After an error, the result has the heads of the
-// other locations.
+// ReadProgress reads the heads of a cluster, for commands that run without a node. After an error, the result has the heads that
+// could be read.
 func ReadProgress(ctx context.Context, clusterID string, locations ...blobs.Archive) (p Progress, err error) {
 	p.heads = map[string]head{}
 	for _, archive := range locations {
@@ -157,7 +160,7 @@ func (p Progress) LastWrite() (location string, index uint64) {
 	return last.Store, last.Last.Index
 }
 
-// readHeads reads the heads that the previous comparison has not read.
+// readHeads reads the heads that the previous comparison has not read. An unreadable head is an error, but the others are read.
 func (r *records) readHeads(ctx context.Context, archive blobs.Archive, clusterID string, before finding) (err error) {
 	for range headAttempts {
 		var names []string
@@ -172,8 +175,14 @@ func (r *records) readHeads(ctx context.Context, archive blobs.Archive, clusterI
 	return err
 }
 
+// isTemporary reports whether an error of readHeads is likely to end without an operator.
+func isTemporary(ctx context.Context, err error) bool {
+	return ctx.Err() != nil || errors.Is(err, blobs.ErrUnavailable) || errors.Is(err, blobs.ErrNotFound)
+}
+
 func fetchHeads(ctx context.Context, archive blobs.Archive, names []string, before finding) (map[string]head, error) {
 	heads := map[string]head{}
+	var errs []error
 	for _, name := range names {
 		if known, found := before.heads[name]; found {
 			heads[name] = known
@@ -181,7 +190,11 @@ func fetchHeads(ctx context.Context, archive blobs.Archive, names []string, befo
 		}
 		body, err := archive.Get(ctx, name)
 		if err != nil && !errors.Is(err, blobs.ErrCorrupt) {
-			return nil, fmt.Errorf("read %s: %w", name, err)
+			errs = append(errs, fmt.Errorf("read %s: %w", name, err))
+			if ctx.Err() != nil {
+				break
+			}
+			continue
 		}
 		var h head
 		switch {
@@ -193,5 +206,5 @@ func fetchHeads(ctx context.Context, archive blobs.Archive, names []string, befo
 		h.cluster = path.Base(path.Dir(name))
 		heads[name] = h
 	}
-	return heads, nil
+	return heads, errors.Join(errs...)
 }

@@ -1,6 +1,7 @@
 package outdated
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/json"
@@ -27,8 +28,8 @@ const (
 	slowInterval, changeBurst = time.Minute, 30
 	// idleInterval is how often a cluster without changes shows that it still runs.
 	idleInterval = time.Hour
-	// lastWriteTimeout limits the write when the leader steps down.
-	lastWriteTimeout = 500 * time.Millisecond
+	// lastWriteTimeout limits the write when the leader steps down. revocationTimeout replaces it if no head has the last revocation.
+	lastWriteTimeout, revocationTimeout = 500 * time.Millisecond, 5 * time.Second
 	// maxPrunedHeads limits one deletion.
 	maxPrunedHeads = 1000
 )
@@ -38,8 +39,10 @@ type publisher struct {
 	*Guard
 	writer  string
 	changes *rate.Limiter
-	// comparing and publishing are set while Run and Lead have a worker for the location.
-	comparing, publishing atomic.Bool
+	// comparing, readingCopies and publishing are set while Run and Lead have such a worker for the location.
+	comparing, readingCopies, publishing atomic.Bool
+	// copies is nil before the first reading.
+	copies atomic.Pointer[copies]
 
 	mu sync.Mutex // held while publishing, and guards the fields below
 	// last is the head with the given name, whose write ended at stored.
@@ -84,7 +87,7 @@ func (p *publisher) recordWitness(ctx context.Context, l Location, f finding) {
 // publishFinding implements publish. The caller must hold p.mu.
 func (p *publisher) publishFinding(ctx context.Context, l Location, f finding, flush bool) error {
 	s := p.state.Load()
-	if !s.mayRun() || s.findings.Guest || !f.Read || f.err != nil || l.Heads == nil {
+	if !s.mayRun() || !f.Read || f.err != nil || l.Heads == nil {
 		return nil
 	}
 	own, err := p.readHistory(ctx, meta.Read{Local: true})
@@ -96,7 +99,11 @@ func (p *publisher) publishFinding(ctx context.Context, l Location, f finding, f
 	usable := !own.paused && (l.Role == succession.Primary || l.Role == succession.Backups)
 	isWrittenAnyway := l.Name == p.locate(succession.Primary).Name || l.Role == succession.Backups
 	revokedSinceRestore := own.system.GetRestored() != nil && own.revoked != 0 && isWrittenAnyway
-	if owner.OwnershipOf(own.system) != s.self || (!f.owned && !usable && !revokedSinceRestore) {
+	needsHead := f.owned || usable || revokedSinceRestore
+	if s.findings.Guest {
+		needsHead = isWrittenAnyway && own.revoked > max(p.last.Revoked, meta.LifeWallTime(s.self.Life))
+	}
+	if owner.OwnershipOf(own.system) != s.self || !needsHead {
 		return nil
 	}
 	next := head{History: own.History, Incarnation: s.self.Incarnation, Life: s.self.Life, Owned: f.owned, Revoked: own.revoked}
@@ -104,6 +111,11 @@ func (p *publisher) publishFinding(ctx context.Context, l Location, f finding, f
 	next.Tentative = own.paused && !f.owned
 	next.Restored, next.Drill = restoreTimes(own.system), p.cfg.Drill
 	next.PossiblyRevoked = p.accessChanges.last(own.log, own.lastUnrecorded(), changesAccess)
+	next.cluster = s.cluster.ID
+	if s.findings.Guest { // No comparison reads this folder, and the garbage of the finding belongs to the original (OUTDATED-6).
+		next.cluster += backup.GuestSuffix
+		return p.write(ctx, l, finding{}, next)
+	}
 	if !p.isDue(next, f, own.silence(), flush) {
 		p.prune(ctx, l, f, "")
 		return nil
@@ -119,7 +131,7 @@ func (p *publisher) isDue(next head, f finding, silence time.Duration, flush boo
 	_, listed := f.heads[p.name]
 	revoked := next.Revoked != p.last.Revoked || next.PossiblyRevoked != p.last.PossiblyRevoked
 	switch {
-	case next.Incarnation != p.last.Incarnation, next.Owned != p.last.Owned, next.Witnessed != p.last.Witnessed:
+	case p.last.isGuest(), next.Incarnation != p.last.Incarnation, next.Owned != p.last.Owned, next.Witnessed != p.last.Witnessed:
 		return true
 	case next.Tentative != p.last.Tentative, !slices.Equal(next.Timelines, p.last.Timelines), !listed && f.began.After(p.stored):
 		return true
@@ -140,7 +152,7 @@ func (p *publisher) write(ctx context.Context, l Location, f finding, next head)
 		return err
 	}
 	p.number++
-	name := headName(p.state.Load().cluster.ID, p.writer, p.number)
+	name := headName(next.cluster, p.writer, p.number)
 	if err := l.Heads.Put(ctx, name, body); err != nil {
 		return fmt.Errorf("write the cluster's position to the store: %w", err)
 	}
@@ -149,7 +161,7 @@ func (p *publisher) write(ctx context.Context, l Location, f finding, next head)
 	p.prune(ctx, l, f, replaced)
 
 	// A release without heads can run on disks from before the first timeline.
-	mayRollBack := len(before.Timelines) == 0 && len(next.Timelines) <= 1
+	mayRollBack := len(before.Timelines) == 0 && len(next.Timelines) <= 1 && !next.isGuest()
 	if mayRollBack && l.Role == succession.Primary && l.Objects != nil && p.state.Load().findings.Conflict == nil {
 		return writePosition(ctx, l.Objects, p.state.Load().cluster.ID, next.position())
 	}
@@ -179,15 +191,31 @@ func (p *publisher) prune(ctx context.Context, l Location, f finding, replaced s
 
 // flush writes the changes that no head has reported yet.
 func (g *Guard) flush(ctx context.Context, timeout time.Duration) {
-	ctx, cancel := context.WithTimeout(ctx, timeout)
-	defer cancel()
+	own, _ := g.readHistory(ctx, meta.Read{Local: true}) // Publishing returns the same error.
 	var writers sync.WaitGroup
 	defer writers.Wait()
 	for _, l := range g.cfg.Locations() {
-		writers.Go(func() {
-			if err := g.publisherOf(l).publish(ctx, l, true); err != nil {
-				g.cfg.Log.Debug("the cluster's position was not stored", "store", l.Name, "error", err)
-			}
-		})
+		writers.Go(func() { g.publisherOf(l).flushLocation(ctx, l, timeout, own.revoked) })
+	}
+}
+
+// flushLocation implements flush. revoked is the wall time of the cluster's last revocation.
+func (p *publisher) flushLocation(ctx context.Context, l Location, timeout time.Duration, revoked int64) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if revoked > p.last.Revoked {
+		timeout = max(timeout, revocationTimeout)
+	}
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	f := p.state.Load().findings.of(l)
+	err := cmp.Or(p.publishFinding(ctx, l, f, true), f.err)
+	switch {
+	case err == nil:
+	case revoked > p.last.Revoked:
+		p.cfg.Log.Warn("the store may have no record of the last revocation: if this cluster stops and another copy replaces it, "+
+			"repeat recent revocations there", "store", l.Name, "error", err)
+	default:
+		p.cfg.Log.Debug("the cluster's position was not stored", "store", l.Name, "error", err)
 	}
 }

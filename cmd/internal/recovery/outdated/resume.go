@@ -5,7 +5,6 @@ import (
 	"crypto/rand"
 	"fmt"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/pontoon-registry/pontoon/cmd/internal/recovery/succession"
@@ -15,18 +14,6 @@ import (
 
 // maxLifeElements keeps a life within its limit of 255 bytes.
 const maxLifeElements = 7
-
-// acceptedPrefix starts the element of a life that has the wall time up to which an operator has accepted the revocations of restored
-// clusters. The incarnation cannot show that: a recovery raises it too, and a restored cluster may revoke again. It must not change.
-const acceptedPrefix = "accepted_"
-
-// acceptedRevocation returns the wall time after the acceptedPrefix, or 0.
-func acceptedRevocation(life string) int64 {
-	_, rest, _ := strings.Cut(life, acceptedPrefix)
-	digits, _, _ := strings.Cut(rest, ".")
-	wall, _ := strconv.ParseInt(digits, 10, 64)
-	return wall
-}
 
 // PlanResume returns the command that makes this cluster's history the valid one, and describes what that loses. The command is nil
 // if there is no other history, and loss is empty if it only ends a pause. PlanResume fails if the cluster would be paused again.
@@ -38,9 +25,8 @@ func (g *Guard) PlanResume(ctx context.Context) (_ *metav1.ResumeWebhooks, loss 
 	s := g.state.Load()
 	conflict := s.findings.Conflict
 	takenOver := conflict != nil && conflict.Successor.Cause.IsTakeover()
-	reportsRevoking := !s.isOutdated() && s.findings.Problem == "" && s.findings.describeRevoking() != ""
 	switch {
-	case !s.isOutdated() && !reportsRevoking && (conflict == nil || takenOver):
+	case !s.isOutdated() && (conflict == nil || takenOver):
 		return nil, "", nil
 	case takenOver:
 		return nil, "", cannotResume(fmt.Sprintf("another cluster has taken over %s. "+
@@ -48,10 +34,9 @@ func (g *Guard) PlanResume(ctx context.Context) (_ *metav1.ResumeWebhooks, loss 
 	case s.version < versionOfResume:
 		return nil, "", cannotResume("the upgrade is not finalized: upgrade all nodes, run `pontoon cluster finalize`, and try again")
 	case s.isCorrected():
-		return s.nextIncarnation(false), "", nil
+		return s.nextIncarnation(), "", nil
 	}
-	// Revocations that the status has not mentioned are reported after the resume.
-	return s.nextIncarnation(reportsRevoking || s.lacksRevocation), s.findings.describeLoss(), nil
+	return s.nextIncarnation(), s.findings.describeLoss(), nil
 }
 
 func cannotResume(reason string) error {
@@ -59,16 +44,9 @@ func cannotResume(reason string) error {
 }
 
 // nextIncarnation returns an incarnation that descends from all others, so that it can take over their ownership markers (GC-9).
-// With accept, it also ends the report of the revocations that restored clusters have made so far.
-func (s *state) nextIncarnation(accept bool) *metav1.ResumeWebhooks {
+func (s *state) nextIncarnation() *metav1.ResumeWebhooks {
 	incarnation, lives := s.self.Incarnation, strings.Split(s.self.Life, ".")
-	accepted := acceptedRevocation(s.self.Life)
 	for _, f := range s.findings.all {
-		for _, h := range f.revoking {
-			if accept {
-				incarnation, accepted = max(incarnation, h.Incarnation), max(accepted, h.Revoked)
-			}
-		}
 		for _, p := range f.later {
 			incarnation = max(incarnation, p.Incarnation)
 			if last := p.Life[strings.LastIndexByte(p.Life, '.')+1:]; !slices.Contains(lives, last) {
@@ -76,11 +54,7 @@ func (s *state) nextIncarnation(accept bool) *metav1.ResumeWebhooks {
 			}
 		}
 	}
-	lives = slices.DeleteFunc(lives, func(life string) bool { return life == "" || strings.HasPrefix(life, acceptedPrefix) })
-	if accepted != 0 {
-		lives = append(lives, acceptedPrefix+strconv.FormatInt(accepted, 10))
-	}
-	lives = append(lives, rand.Text())
+	lives = append(slices.DeleteFunc(lives, func(life string) bool { return life == "" }), rand.Text())
 	return &metav1.ResumeWebhooks{Incarnation: incarnation + 1, Life: strings.Join(lives[max(0, len(lives)-maxLifeElements):], ".")}
 }
 
@@ -90,9 +64,6 @@ func (fs *findings) describeLoss() string {
 		if last, _ := fs.Conflict.LastChanges(); last.Index != 0 {
 			loss += ", up to " + last.String()
 		}
-	}
-	if revoking := fs.describeRevoking(); revoking != "" {
-		loss += "; " + revoking
 	}
 	loss += ". Revoked credentials stay valid, and replication may overwrite newer tags"
 	for _, f := range fs.all {

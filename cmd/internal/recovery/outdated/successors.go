@@ -2,10 +2,8 @@ package outdated
 
 import (
 	"context"
-	"fmt"
 	"maps"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/pontoon-registry/pontoon/blobs"
@@ -30,60 +28,27 @@ func restoreTimes(system *metav1.System) map[string]int64 {
 	return times
 }
 
-// readOtherClusters reads the heads of all clusters in a location, because a successor writes them under its own ID.
-func (f *finding) readOtherClusters(ctx context.Context, archive blobs.Archive, own ownHistory, before finding) {
-	if archive == nil {
-		return
+// addOtherClusters reads the heads of all clusters in a store, because a successor writes them under its own ID.
+func (f *finding) addOtherClusters(ctx context.Context, archive blobs.Archive, own ownHistory, before finding) {
+	var r records
+	err := r.readHeads(ctx, archive, "", *f)
+	if err != nil { // The error must not prevent the pause.
+		f.missingRevocation = max(f.missingRevocation, before.missingRevocation)
+		f.othersUnread = r.heads == nil || isTemporary(ctx, err)
 	}
-	r := records{heads: map[string]head{}}
-	maps.Copy(r.heads, before.allHeads)
-	maps.Copy(r.heads, f.heads)
-	if r.readHeads(ctx, archive, "", finding{records: r}) != nil { // The error must not prevent the pause. The next comparison retries.
-		r.heads, f.othersUnread = before.allHeads, true
-	}
-	f.allHeads = r.heads
-	accepted := acceptedRevocation(own.system.GetLife())
-	for _, h := range r.heads {
-		if _, isSource := h.Restored[own.system.GetClusterId()]; isSource && h.Revoked > accepted {
-			f.revoking = append(f.revoking, h)
-		}
-	}
-}
-
-// addOtherClusters adds the revocations of the clusters that have replaced this one.
-func (f *finding) addOtherClusters(own ownHistory) {
-	heads := maps.Clone(f.allHeads)
-	maps.DeleteFunc(heads, func(_ string, h head) bool {
+	maps.DeleteFunc(r.heads, func(_ string, h head) bool {
 		// Its own heads have been compared, and a predecessor was replaced on purpose.
 		hasTakenOver := f.Successor.Cause.IsTakeover() && !h.Tentative && !meta.InLineage(own.system, h.cluster)
-		return !hasTakenOver && !own.missedRevocationOf(h)
+		return h.isGuest() || (!hasTakenOver && !own.missedRevocationOf(h))
 	})
-	f.missingRevocation = max(f.missingRevocation, own.missingRevocation(heads), own.missingAccessChange(heads))
+	f.missingRevocation = max(f.missingRevocation, own.missingRevocation(r.heads), own.missingAccessChange(r.heads))
 	if f.Successor.Cause != "" {
 		return
 	}
-	for _, h := range heads {
+	for _, h := range r.heads {
 		f.addIncarnation(own, backup.Position{Incarnation: h.Incarnation}) // Resuming passes it, which ends the finding.
 		f.Successor.Cause = succession.Canceled
 	}
-}
-
-// describeRevoking returns the problem of OUTDATED-9, or "" if there is none.
-func (fs *findings) describeRevoking() string {
-	last := map[string]int64{}
-	for _, f := range fs.all {
-		for _, h := range f.revoking {
-			last[h.cluster] = max(last[h.cluster], h.Revoked)
-		}
-	}
-	var clusters []string
-	for _, id := range slices.Sorted(maps.Keys(last)) {
-		clusters = append(clusters, fmt.Sprintf("cluster %.64s, last at %s", id, time.Unix(0, last[id]).UTC().Format(time.RFC3339)))
-	}
-	if len(clusters) == 0 {
-		return ""
-	}
-	return "a restored copy of this cluster has revoked access (" + strings.Join(clusters, "; ") + ")"
 }
 
 // missedRevocationOf reports whether a cluster that was restored from this one has revoked access in its place (OUTDATED-8).

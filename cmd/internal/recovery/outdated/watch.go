@@ -46,6 +46,12 @@ func (g *Guard) Run(ctx context.Context) error {
 					_ = g.compare(ctx, laterReading, l) // The finding has the error.
 				})
 			}
+			if p := g.publisherOf(l); p.areCopiesDue() && p.readingCopies.CompareAndSwap(false, true) {
+				workers.Go(func() {
+					defer p.readingCopies.Store(false)
+					p.updateCopies(ctx, l)
+				})
+			}
 		}
 	}
 	return nil
@@ -149,12 +155,6 @@ func (g *Guard) problem(ctx context.Context) error {
 			id, problem = jobs.OtherCopy, problem+s.findings.describeRevocation()
 		}
 		return health.Advise(health.Identify(errors.New(problem), id, jobs.Cluster), s.findings.Advice)
-	}
-	if revoking := s.findings.describeRevoking(); revoking != "" {
-		err := errors.New(revoking + ". Those credentials and permissions still work here")
-		return health.Advise(health.Identify(err, jobs.MissingRevocation, jobs.Cluster),
-			"if that cluster replaces this one, stop these nodes. Otherwise stop it, or give it its own store and backup location. "+
-				"Unless it was a drill, repeat its revocations here. Then run `pontoon cluster resume --discard-newer`")
 	}
 	return nil
 }

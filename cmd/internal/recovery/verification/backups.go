@@ -93,7 +93,8 @@ func checkNoChoice(ctx context.Context, snapshot *backup.Snapshot) error {
 		return err
 	}
 	return fmt.Errorf("a restore would stop and ask, because a recovered copy of this cluster has backed up changes; "+
-		"if it was a drill, delete the folder %s%s/ in the backup location", backup.Prefix, lineage.Undecided[0])
+		"if it was a drill, delete the folder %s%s/ in the backup location; otherwise repeat its revocations here",
+		backup.Prefix, lineage.Undecided[0])
 }
 
 // compareHash applies this node's entries after index to a restored state, and compares the hashes of the two states (META-9). If
