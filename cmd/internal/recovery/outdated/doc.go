@@ -26,7 +26,7 @@
 //     canceled restore. It must have been stopped since the restore, or for ten minutes. That needs command version 12.
 //     A copy with backups turned off pauses nothing, and neither does one whose original was still in use a day after the restore.
 //   - OUTDATED-9: any other revocation of a restored copy or a guest may be that of a drill, and restricts nothing. Each node
-//     reports it in [Guard.Notices] for 30 days, or until the copy's heads are deleted.
+//     reports it in [Guard.Notices] for 30 days, or until the copy's heads are deleted. That also needs command version 12.
 //
 // # Non-guarantees
 //

@@ -22,7 +22,7 @@ const noticePeriod = 30 * 24 * time.Hour
 type copies struct {
 	heads map[string]head
 	tried time.Time
-	// unreadable is the permanent error of single heads. Jobs report the errors of the whole location.
+	// unreadable is the permanent error of the listing or of single heads.
 	unreadable error
 }
 
@@ -54,11 +54,14 @@ func (p *publisher) updateCopies(ctx context.Context, l Location) {
 func (c *copies) read(ctx context.Context, archive blobs.Archive) {
 	var r records
 	err := r.readHeads(ctx, archive, "", finding{records: records{heads: c.heads}})
-	if r.heads == nil || isTemporary(ctx, err) {
+	switch {
+	case isTemporary(ctx, err):
 		maps.Copy(c.heads, r.heads)
-		return
+	case r.heads == nil: // The listing has failed.
+		c.unreadable = err
+	default:
+		c.heads, c.unreadable = r.heads, err
 	}
-	c.heads, c.unreadable = r.heads, err
 }
 
 // Notices returns a notice for each restored or recovered copy that has recently revoked access (OUTDATED-9). It reads no store.
@@ -77,9 +80,9 @@ func (g *Guard) Notices(ctx context.Context) (out []*adminv1.Notice) {
 		if c == nil {
 			continue
 		}
-		if c.unreadable != nil {
+		if c.unreadable != nil && g.state.Load().findings.of(l).err == nil { // Jobs report the errors of the whole location.
 			reason, _, _ := strings.Cut(c.unreadable.Error(), "\n")
-			out = append(out, newNotice("cannot check all copies of this cluster for revocations in %s: %s. Make that object readable",
+			out = append(out, newNotice("cannot check all copies of this cluster for revocations in %s: %s. Give this node read access",
 				l.Name, reason))
 		}
 		for _, h := range c.heads {

@@ -67,7 +67,22 @@ func TestAnUnreadableHeadHidesNoOther(t *testing.T) {
 	}
 	var f finding
 	f.addOtherClusters(t.Context(), deniedHead{}, ownHistory{system: &metav1.System{ClusterId: "own", Incarnation: 1}}, finding{})
-	if f.Successor.Cause != succession.Canceled || f.othersUnread {
+	if f.Successor.Cause != succession.Canceled || !f.othersUnread {
 		t.Errorf("got the cause %q, and the retry %v", f.Successor.Cause, f.othersUnread)
+	}
+}
+
+// deniedFolder has a folder of heads that belongs to another user.
+type deniedFolder struct{ blobs.Archive }
+
+func (deniedFolder) List(context.Context, string, string) iter.Seq2[blobs.Object, error] {
+	return func(yield func(blobs.Object, error) bool) { yield(blobs.Object{}, fs.ErrPermission) }
+}
+
+func TestAnUnreadableFolderIsReported(t *testing.T) {
+	c := copies{heads: map[string]head{"earlier": {}}}
+	c.read(t.Context(), deniedFolder{})
+	if len(c.heads) != 1 || c.unreadable == nil {
+		t.Errorf("got %v, %v", c.heads, c.unreadable)
 	}
 }

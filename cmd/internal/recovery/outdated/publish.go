@@ -212,7 +212,7 @@ func (p *publisher) flushLocation(ctx context.Context, l Location, timeout time.
 	err := cmp.Or(p.publishFinding(ctx, l, f, true), f.err)
 	switch {
 	case err == nil:
-	case revoked > p.last.Revoked:
+	case revoked > p.last.Revoked && (l.Role == succession.Primary || l.Role == succession.Backups):
 		p.cfg.Log.Warn("the store may have no record of the last revocation: if this cluster stops and another copy replaces it, "+
 			"repeat recent revocations there", "store", l.Name, "error", err)
 	default:

@@ -31,10 +31,9 @@ func restoreTimes(system *metav1.System) map[string]int64 {
 // addOtherClusters reads the heads of all clusters in a store, because a successor writes them under its own ID.
 func (f *finding) addOtherClusters(ctx context.Context, archive blobs.Archive, own ownHistory, before finding) {
 	var r records
-	err := r.readHeads(ctx, archive, "", *f)
-	if err != nil { // The error must not prevent the pause.
+	if r.readHeads(ctx, archive, "", *f) != nil { // The error must not prevent the pause.
 		f.missingRevocation = max(f.missingRevocation, before.missingRevocation)
-		f.othersUnread = r.heads == nil || isTemporary(ctx, err)
+		f.othersUnread = true
 	}
 	maps.DeleteFunc(r.heads, func(_ string, h head) bool {
 		// Its own heads have been compared, and a predecessor was replaced on purpose.
