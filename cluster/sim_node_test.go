@@ -45,6 +45,8 @@ type slot struct {
 	// keeps acting as the leader, as it would after a process pause.
 	scale float64
 	proc  atomic.Pointer[process]
+	// aborted is the last process that called Config.Abort. Unlike a real process, it locks the data directory until it is cleared.
+	aborted atomic.Pointer[process]
 	// highest is the highest applied index that was observed. Only the driver accesses highest, first and store.
 	highest uint64
 	// first is the log's first index, and store the state's folder, at the last observation.
@@ -129,12 +131,18 @@ func (sl *slot) config(host *simHost, disk *simDisk) Config {
 
 // start runs a node on the slot's data directory.
 func (sl *slot) start() error {
+	if p := sl.aborted.Swap(nil); p != nil {
+		<-p.cleared
+	}
 	s, n := sl.sim, uint64(sl.sim.dirs.Add(1))
 	host := s.net.boot(sl.ip)
 	disk := newSimDisk(s.seed*1000+n, 3*time.Millisecond)
 	cfg := sl.config(host, disk)
 	p := &process{slot: sl, host: host, disk: disk, ended: make(chan struct{}), cleared: make(chan struct{})}
-	cfg.Abort = func(error) { s.work.Go(func() { p.kill(false) }) }
+	cfg.Abort = func(error) {
+		sl.aborted.Store(p)
+		s.work.Go(func() { p.kill(false) })
+	}
 	node, err := Open(context.Background(), cfg)
 	if err != nil {
 		host.end(false)
