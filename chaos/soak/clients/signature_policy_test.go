@@ -80,7 +80,7 @@ func newPolicyImages(t *testing.T, o *peerregistry.Registry) *policyImages {
 	add("tagged", "", signTagged)
 	add("certified", "", certified(time.Hour))
 	add("unsigned", "it has no signature", func(string) {})
-	add("wrong", "from other signers", signOther)
+	add("wrong", "signatures are invalid or from", signOther) // The advice for a promotion shortens the reason.
 	add("expired", "has expired", certified(-time.Second))
 	add("revoked", "was revoked (a bad commit)", signRelease)
 	add("leaked", "was revoked (it has leaked)", signLeaked)
