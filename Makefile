@@ -297,7 +297,7 @@ traces: install-test build ## test tracing with the OpenTelemetry Collector's OT
 	go -C chaos/otelcol build -o $(BIN)/otelcol .
 	run=$$(.ci/marked traces chaos/e2e); $(E2E) ./chaos/e2e -run "$$run" -otelcol=$(BIN)/otelcol
 
-runbook: install-test install-soak build previous ## as root: run the commands of each runbook and troubleshooting symptom on a cluster
+runbook: install-test install-soak install-api build previous ## as root: run the commands of each runbook and troubleshooting symptom on a cluster
 	$(SCRATCH) $(E2E) -timeout 1h -parallel $(PARALLEL) ./chaos/docs ./chaos/soak/runbook
 
 installs: install-test install-soak build ## as root: test make release, go install, and the Debian package on three hosts with systemd
