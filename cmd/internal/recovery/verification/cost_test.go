@@ -32,7 +32,7 @@ func TestCost(t *testing.T) {
 		f.lead()
 		f.await(all)
 		objects := int64(len(f.backups(f.second, "")))
-		want := cost{layerGets: 256, layerBytes: 100*size + 156, heads: 156, backupGets: objects, lists: 10}
+		want := cost{layerGets: 256, layerBytes: 100*size + 156, heads: 156, backupGets: objects, lists: 8}
 		expect("verification", want, func() { f.verify(0) })
 
 		time.Sleep(probeInterval * 3 / 2)
