@@ -15,17 +15,18 @@ LDFLAGS := -s -w -X main.release=$(VERSION) -X github.com/pontoon-registry/ponto
 
 export PATH    := $(BIN):$(shell go env GOPATH)/bin:$(PATH):/usr/sbin
 # With fewer garbage collections, large packages compile a fifth faster. -toolexec keeps the setting away from end-to-end tests.
-export GOFLAGS := -buildvcs=false '-toolexec=env GOGC=400' $(if $(FRESH),-count=1) $(LEAN)
+# make lint runs go vet, so go test does not repeat it.
+export GOFLAGS := -buildvcs=false -vet=off '-toolexec=env GOGC=400' $(if $(FRESH),-count=1) $(LEAN)
 export PONTOON_TEST_BIN := $(BIN)
 # Releases are built without cgo, and everything else shares their build cache. Only the race detector needs cgo.
 export CGO_ENABLED := 0
 
-# On a fresh machine, compiling takes half of the time. make demo, test and check therefore omit debug information, inline only
+# On a fresh machine, compiling takes half of the time. The following targets therefore omit debug information, inline only
 # in packages where the tests spend their time, and do not optimize large libraries that are barely used.
 HOT   := std $(addsuffix /...,github.com/cockroachdb/pebble google.golang.org/protobuf golang.org/x/crypto golang.org/x/tools honnef.co)
 LARGE := $(addsuffix /...,k8s.io sigs.k8s.io helm.sh $(addprefix github.com/,envoyproxy cncf Azure gogo golangci versity aws/aws-sdk-go-v2/service))
 gcflags = $(foreach pattern,$(1),'-gcflags=$(pattern)=-dwarf=false -d=checkptr=0 $(2)')
-demo test check: export LEAN := $(call gcflags,all,-l) $(call gcflags,$(HOT)) $(call gcflags,$(LARGE),-N -l)
+demo test check chaos-exhibits: export LEAN := $(call gcflags,all,-l) $(call gcflags,$(HOT)) $(call gcflags,$(LARGE),-N -l)
 test check: export BRIEF := 1
 
 # STEPS runs targets, and prints their progress and duration.
@@ -43,7 +44,7 @@ UNIT     = $$(go list -find -f '{{if or .TestGoFiles .XTestGoFiles}}.{{slice .Im
 	$(SLOWEST) ./{api,cluster,blobs,cmd,meta,proto,deploy}/... | grep -vx $(addprefix -e ,./blobs/s3 $(TOOLS)))
 TEST     = .ci/test -timeout 30m -parallel $(PARALLEL)
 # E2E runs one package at a time. Tests that start nodes mostly wait, so PARALLEL of them run at once.
-E2E      = go test -count=1 -vet=off -v -p 1
+E2E      = go test -count=1 -v -p 1
 PARALLEL := 4
 # make test compiles or tests this many packages at once.
 PACKAGES := 5
@@ -113,7 +114,7 @@ reference: ## regenerate deploy/docs/reference after changing a setting, command
 	go -C deploy/terraform test -count=1 . -update
 
 manifests: install-helm ## regenerate deploy/kubernetes.yaml after changing the Helm chart
-	run=$$(.ci/marked manifests chaos/kube); go -C chaos/kube test -count=1 -vet=off -run "$$run" -update
+	run=$$(.ci/marked manifests chaos/kube); go -C chaos/kube test -count=1 -run "$$run" -update
 
 screenshots: install-browser install-screenshots build ## regenerate deploy/docs/images from the demo after changing the console
 	run=$$(.ci/marked screenshots chaos/browser); $(E2E) ./chaos/browser -run "$$run" -browser.images=$(CURDIR)/deploy/docs/images
@@ -171,7 +172,7 @@ kube: install-helm build ## lint, render and decode the Helm chart, and load the
 	$(SCRATCH) cd chaos/kube; ../../$(TEST) -count=1 .
 
 terraform: install-tofu build ## test the Terraform provider with OpenTofu and real nodes (TOFU=terraform uses that program)
-	go -C deploy/terraform test -vet=off .
+	go -C deploy/terraform test .
 	$(MAKE) terraform-provider PLUGINS=$(BIN)/terraform-plugins
 	$(SCRATCH) $(TEST) -count=1 ./chaos/terraform
 
@@ -269,7 +270,8 @@ endif
 		$(if $(PAUSES),-chaos.pauses=$(PAUSES)) -chaos.regions=$(or $(REGIONS),1) $(if $(SHARED),-chaos.shared)
 
 chaos-exhibits: install-test ## check that the tests detect each defect in chaos/exhibits (ONLY=regexp)
-	run=$$(.ci/shard $(SHARD) exhibits chaos/exhibits); env -u PONTOON_TEST_BIN go run ./chaos/exhibits -only=$(if $(ONLY),'$(ONLY)',"$$run")
+	run=$$(.ci/shard $(SHARD) exhibits chaos/exhibits); \
+		env -u PONTOON_TEST_BIN GOFLAGS="$$GOFLAGS $$LEAN" go run ./chaos/exhibits -only=$(if $(ONLY),'$(ONLY)',"$$run")
 
 churn: install-test build ## add, remove, kill, copy and restore nodes under load, as operators and autoscalers do (SEED, CYCLES, KINDS=terminate,...)
 	$(E2E) -timeout 2h ./chaos/soak/churn -cycles=$(or $(CYCLES),0) -kinds=$(KINDS) $(if $(SEED),-seed=$(SEED))

@@ -87,6 +87,7 @@ type runner struct {
 // because the copy may be in an unexpected state.
 func (r *runner) check(ctx context.Context, e *exhibit) (caught bool, err error) {
 	if command := e.run; !r.passed[command] {
+		r.tree.compile(ctx, command)
 		got, took := r.tree.command(ctx, e.timeout, command)
 		if ctx.Err() != nil {
 			return false, context.Cause(ctx)
@@ -101,6 +102,7 @@ func (r *runner) check(ctx context.Context, e *exhibit) (caught bool, err error)
 		return false, err
 	}
 	defer func() { err = errors.Join(err, r.tree.revert(ctx, e.patch)) }()
+	r.tree.compile(ctx, e.run)
 	got, took := r.tree.command(ctx, e.timeout, e.run)
 	if ctx.Err() != nil {
 		return false, context.Cause(ctx)

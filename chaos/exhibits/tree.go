@@ -17,6 +17,10 @@ import (
 const (
 	// gitTimeout limits each Git command.
 	gitTimeout = time.Minute
+	// compileTimeout allows for an empty build cache.
+	compileTimeout = 20 * time.Minute
+	// copyDir is the place of the copy, below the root. It is fixed, because Go's build cache depends on the path.
+	copyDir = "bin/exhibits"
 	// waitDelay is how long to wait for the pipes of a killed command to close.
 	waitDelay = 5 * time.Second
 )
@@ -24,16 +28,22 @@ const (
 // tree is a copy of the source tree to which patches are applied.
 type tree struct{ dir string }
 
-// copyTree copies the working tree at root to a temporary directory, except for the files that Git ignores.
+// copyTree copies the working tree at root to copyDir, except for the files that Git ignores.
 func copyTree(ctx context.Context, root string) (_ *tree, err error) {
 	here := &tree{dir: root}
 	listed, _ := here.exec(ctx, gitTimeout, nil, "git", "ls-files", "-z", "--cached", "--others", "--exclude-standard")
 	if listed.err != nil {
 		return nil, fmt.Errorf("list the files of %s: %w: %s", root, listed.err, listed.output)
 	}
-	dir, err := os.MkdirTemp("", "pontoon-exhibits-")
+	dir, err := filepath.Abs(filepath.Join(root, copyDir))
 	if err != nil {
 		return nil, err
+	}
+	if err := os.MkdirAll(filepath.Dir(dir), 0o750); err != nil {
+		return nil, err
+	}
+	if err := os.Mkdir(dir, 0o700); err != nil {
+		return nil, fmt.Errorf("%w; if no other run uses that folder, delete it", err)
 	}
 	to := &tree{dir: dir}
 	defer func() {
@@ -87,6 +97,16 @@ func (t *tree) revert(ctx context.Context, patch []byte) error {
 		return fmt.Errorf("take the patch back: %w: %s", done.err, done.output)
 	}
 	return nil
+}
+
+// compile fills the build cache for the packages in a command line, so that the command's timeout does not depend on that cache.
+// The command itself reports a build failure.
+func (t *tree) compile(ctx context.Context, line string) {
+	for word := range strings.FieldsSeq(line) {
+		if strings.HasPrefix(word, ".") {
+			t.exec(ctx, compileTimeout, nil, "go", "list", "-test", "-export", word)
+		}
+	}
 }
 
 // command runs a command line in the tree. It splits the line at spaces and does not use a shell.
