@@ -22,12 +22,15 @@ func TestAgentUnitRestartsHungAgentAndRestoresHost(t *testing.T) {
 		echo 'rules: [{name: ann, who: ["user:ann"], role: admin, repositories: ["**"]}]' > rules.yml; pontoon access apply rules.yml --yes
 		pontoon robot create agent > agent.secret
 		install -D -m 0600 agent.secret /etc/credstore/pontoon-agent.secret
+		mkdir /etc/containerd; printf '%s\n' 'version = 2' '[plugins."io.containerd.grpc.v1.cri".registry]' \
+			'config_path = "/etc/containerd/certs.d"' > /etc/containerd/config.toml
 		printf 'AGENT_REGISTRY=127.0.0.1:5000\nAGENT_OPTIONS=--zone a --advertise 192.0.2.11\n' > /etc/default/pontoon-agent
 		systemctl enable --now pontoon-agent || { journalctl -u pontoon-agent >&2; false; }`)
 	expectHealthy := func(restarts string) {
 		harness.Eventually(t, 2*time.Minute, "the agent to be enrolled after "+restarts+" restarts", func() error {
 			_, err := h.try(`test $(systemctl show --property NRestarts --value pontoon-agent) = ` + restarts + `
-				{ pontoon doctor || true; } | grep 'ok .*agent .*is enrolled' || { journalctl -n 5 -u pontoon-agent >&2; false; }`)
+				pontoon doctor > report || true
+				grep 'ok .*agent .*is enrolled' report || { cat report >&2; journalctl -n 5 -u pontoon-agent >&2; false; }`)
 			return err
 		})
 	}

@@ -12,13 +12,15 @@ import (
 
 const (
 	nodeIsBack = "pontoon status --wait 5m --tolerance 1"
+	// demoOnce fails unless the demo can push before and after it kills the leader.
+	demoOnce = "pontoon demo --sample --once --addr 127.0.0.1:0"
 	// nodeState prints whether the unit starts at boot and whether it runs.
 	nodeState = "echo $(systemctl is-enabled pontoon) $(systemctl is-active pontoon)"
 	nodePID   = "systemctl show --property MainPID --value pontoon"
 )
 
 // TestInstallsOnThreeBareHosts follows the installation documentation with real apt, systemd and HAProxy. It covers
-// installing the package, a first push, an upgrade, systemd credentials, a purge, and installing from the archive
+// installing the package, a first push, the demo, an upgrade, systemd credentials, a purge, and installing from the archive
 // instead.
 func TestInstallsOnThreeBareHosts(t *testing.T) {
 	first, next := t.TempDir(), t.TempDir()
@@ -32,6 +34,7 @@ func TestInstallsOnThreeBareHosts(t *testing.T) {
 		client.prints("rm -rf back; skopeo copy -q "+pushed+" dir:back; tar -xzOf back/$(ls -S back | sed -n 1p) hello | cmp - hello", "")
 	}
 	pull()
+	t.Log(hosts[0].run(demoOnce))
 
 	for _, h := range hosts {
 		h.prints("stat -c '%U:%G %a' /etc/pontoon /var/lib/pontoon", "root:pontoon 2750\npontoon:pontoon 700")

@@ -85,4 +85,5 @@ func TestInstallsWithGoFromAGitURL(t *testing.T) {
 		t.Errorf("pontoon version printed %q, want %s", version, want)
 	}
 	releasecheck.ExpectPushAndPull(t, filepath.Join(home, "pontoon"))
+	t.Log(releasecheck.Bash(t, home, nil, "./"+demoOnce))
 }
