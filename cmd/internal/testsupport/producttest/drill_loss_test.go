@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/pontoon-registry/pontoon/cmd/internal/testsupport/producttest/model"
@@ -143,7 +144,7 @@ func (d *drill) inflict(ctx context.Context, op model.Op) error {
 		if err := d.command(ctx, "gc take-ownership --new-store --yes"); err != nil {
 			return err
 		}
-		return d.command(ctx, "storage scrub --wait")
+		return d.repairLayers(ctx)
 	case "site", "prune-replica":
 		primary := d.stores[model.ReplicaStore]
 		d.stores[model.HomeRegion], d.stores[model.ReplicaStore] = primary, primary+"-next"
@@ -161,6 +162,22 @@ func (d *drill) inflict(ctx context.Context, op model.Op) error {
 	}
 	// A restore copies only missing layers. The last steps of admin/backup.md repair those that were still corrupt at the loss.
 	if err := d.prepare(ctx); err != nil {
+		return err
+	}
+	return d.repairLayers(ctx)
+}
+
+// repairLayers runs a scrub. No promise covers unreferenced layers, so damage is an error only if it remains after garbage collection.
+func (d *drill) repairLayers(ctx context.Context) error {
+	err := d.command(ctx, "storage scrub --wait")
+	if err == nil || !strings.Contains(err.Error(), "damage remains") {
+		return err
+	}
+	if err := d.checkContent(ctx); err != nil {
+		return err
+	}
+	time.Sleep(model.GCGrace * 3 / 2)
+	if err := d.command(ctx, "gc run --wait"); err != nil {
 		return err
 	}
 	return d.command(ctx, "storage scrub --wait")

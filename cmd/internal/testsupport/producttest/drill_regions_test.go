@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"time"
 
@@ -28,21 +29,38 @@ func (d *drill) replaceMarker(ctx context.Context) error {
 
 // keepOneRegion removes and deletes all stores but the home store, whose layers are corrupted without a verification.
 func (d *drill) keepOneRegion(ctx context.Context) error {
-	remove := func(region string) error {
-		err := errors.Join(d.command(ctx, "region remove --yes "+region), d.command(ctx, "region list --wait 5m"))
-		if err != nil {
-			return err
-		}
-		return emptyDir(d.stores[region])
-	}
-	if err := remove("far"); err != nil {
+	if err := d.removeAndDelete(ctx, "far"); err != nil {
 		return err
 	}
 	if err := d.damage(model.Op{Name: model.HomeRegion, From: "layers", Mode: "corrupt"}); err != nil {
 		return err
 	}
 	d.damages = nil // The removal must repair the layers, so later losses get no verification for them.
-	return remove("near")
+	return d.removeAndDelete(ctx, "near")
+}
+
+// differentCopies matches the problem of a removal that cannot tell which copy of a deleted layer is intact.
+var differentCopies = regexp.MustCompile(`have different copies of (\S+), which older backups need: delete the damaged copy`)
+
+// removeAndDelete removes a region and deletes its store. If the status advises it, it deletes damaged copies in the home store.
+func (d *drill) removeAndDelete(ctx context.Context, region string) error {
+	if err := startRegionRemoval(ctx, d.regions(), region); err != nil {
+		return err
+	}
+	for { // Each round deletes a file, and the context limits their number.
+		err := d.command(ctx, "region list --wait 1m")
+		if err == nil {
+			return emptyDir(d.stores[region])
+		}
+		err = errors.Join(err, d.jobProblems(ctx))
+		key := differentCopies.FindStringSubmatch(err.Error())
+		if key == nil {
+			return err
+		}
+		if err := os.Remove(filepath.Join(d.stores[model.HomeRegion], key[1])); err != nil {
+			return err
+		}
+	}
 }
 
 // keepIntactBackups is keepOneRegion with corrupted snapshots too. The remaining store must get the intact copies.
