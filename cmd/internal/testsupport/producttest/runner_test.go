@@ -29,6 +29,8 @@ const (
 	// coverageSeeds is the number of new seeds from which a search must meet the coverage checks, as the fixed seeds do.
 	coverageSeeds    = 1000
 	progressInterval = 30 * time.Second
+	// shrinkTime limits the shrinking of a failure, so that it is saved before a job's time limit.
+	shrinkTime = 4 * time.Minute
 )
 
 var (
@@ -121,7 +123,11 @@ func (s *seedSearch) run(seed uint64) error {
 		return nil
 	}
 	s.t.Errorf("seed %d fails at step %d: %s", seed, result.Failure.Steps, result.Failure.Class)
+	began := time.Now()
 	ops, failure := shrinkSteps(ops, result.Failure, *shrinkFlag, func(ops []model.Op) *runFailure {
+		if time.Since(began) > shrinkTime {
+			return nil
+		}
 		return runInNewProcess(s.t.Context(), ops).Failure
 	})
 	file := formatSteps(fmt.Sprintf("seed %d, shrunk to %d steps: %s\n%s", seed, len(ops), failure.Class, failure.Detail), ops)

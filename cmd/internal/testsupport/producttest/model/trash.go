@@ -54,11 +54,11 @@ func trashFeature() Feature {
 		Probes: func(*Site) []Op { return forEachRepo("list-trash") },
 		Settle: func(s *Site) {
 			s.extendFrozenTrash()
-			for repo, deleted := range s.Deleted {
-				s.Deleted[repo] = filter(deleted, func(r *Repo) bool { return !s.passed(r.Until) })
-			}
 			for _, r := range s.allLives("**") {
 				r.release(func(f Former) bool { return s.passed(f.Until) })
+			}
+			for repo, deleted := range s.Deleted {
+				s.Deleted[repo] = filter(deleted, func(r *Repo) bool { return !s.passed(r.Until) || len(r.trashed()) > 0 })
 			}
 		},
 	}
