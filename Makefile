@@ -189,7 +189,7 @@ lint: install-lint ## run golangci-lint on all code, and actionlint on the workf
 	golangci-lint run --timeout 30m ./...
 	cd chaos/kube && golangci-lint run --timeout 30m ./...
 	cd deploy/terraform && golangci-lint run --timeout 30m ./...
-	golangci-lint run --timeout 30m --build-tags faults $$(grep -rl --include=*.go '^//go:build.*faults' . | xargs -n1 dirname | sort -u)
+	golangci-lint run --timeout 30m --build-tags faults $$(grep -rl --include=*.go --exclude-dir=bin '^//go:build.*faults' . | xargs -n1 dirname | sort -u)
 	actionlint .github/workflows/*.yml
 
 vulncheck: install-vulncheck ## fail if pontoon or the Terraform provider imports a package with a known vulnerability (VULNDB=URL replaces vuln.go.dev)
@@ -345,7 +345,7 @@ sim: ## simulate NODES (3) nodes with faults for DURATION (1h) of simulated time
 		-sim.duration=$(or $(DURATION),1h) -sim.nodes=$(or $(NODES),3) -sim.seed=$(or $(SEED),0)
 
 fuzz: ## run each fuzz target for FUZZTIME (30s), with 2 GiB of memory for each process (ONLY=regexp)
-	@grep -ro --include='*_test.go' '^func Fuzz\w*' . | grep -E '$(value ONLY)' | while IFS=': ' read -r file _ target; do \
+	@grep -ro --include='*_test.go' --exclude-dir=bin '^func Fuzz\w*' . | grep -E '$(value ONLY)' | while IFS=': ' read -r file _ target; do \
 		go test -exec 'prlimit --data=2147483648' $$(dirname $$file) \
 			-run '^$$' -fuzz "^$$target$$" -fuzztime $(or $(FUZZTIME),30s) -fuzzminimizetime 1x </dev/null; \
 	done

@@ -32,7 +32,7 @@ func main() {
 	only := flag.String("only", "", "regexp of the names of the exhibits to run; empty: all")
 	root := flag.String("root", ".", "the tree")
 	flag.Parse()
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
 	defer stop()
 	if err := run(ctx, *root, *only, os.Stdout); err != nil {
 		fmt.Fprintln(os.Stderr, "exhibits:", err)
