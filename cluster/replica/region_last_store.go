@@ -73,8 +73,9 @@ func (r *Regions) compareKept(ctx context.Context, last, source RegionStore, l p
 	}
 	err = reader.Verify(ctx, last.Blobs, l)
 	if _, differs := errors.AsType[*paced.MismatchError](err); differs {
-		return fmt.Errorf("the regions %s and %s have different copies of %s, which older backups need: delete the damaged copy, "+
-			"or wait until those backups expire; `pontoon backup verify NAME --deep` checks one", last.Region, source.Region, l.Key)
+		return fmt.Errorf("the regions %s and %s have different copies of %s, which older backups need: "+
+			"delete a copy only if `pontoon backup verify NAME --deep` lists it as a bad copy; "+
+			"otherwise keep both, and wait until those backups expire", last.Region, source.Region, l.Key)
 	}
 	if errors.Is(err, blobs.ErrNotFound) || errors.Is(err, blobs.ErrCorrupt) || blobs.IsUnreadable(err) {
 		err = reader.CopyKey(ctx, last.Keys, source.Blobs, l)

@@ -64,6 +64,8 @@ type snapshotVerification struct {
 	Layers int64          `json:"layers"`
 	Bytes  int64          `json:"bytes"`
 	Wrong  []missingLayer `json:"wrong"`
+	// BadCopies lists the layers that are intact only in other regions. The backup is still complete.
+	BadCopies []badCopy `json:"bad_copies,omitempty"`
 	// Replica is the result for the copies in the replica. ReplicaError is set instead if they are damaged.
 	Replica      *snapshotVerification `json:"replica,omitempty"`
 	ReplicaError string                `json:"replica_error,omitempty"`
@@ -71,6 +73,13 @@ type snapshotVerification struct {
 	wallTime int64
 	// notCopied is set if the store is a replica.
 	notCopied *standby.Missing
+}
+
+// badCopy is a missing or damaged copy of a layer in one store.
+type badCopy struct {
+	Location string `json:"location"`
+	Key      string `json:"key"`
+	Wrong    string `json:"wrong"`
 }
 
 func (a *app) verifySnapshot(ctx context.Context, opts snapshotVerifyOptions) error {
@@ -181,8 +190,13 @@ func (a *app) verifyLayers(ctx context.Context, c *config.Config, l *temporarySt
 		result.Layers++
 		result.Bytes += l.GetSize()
 		if l.Wrong != nil && !l.GetLost() && l.GetStore() == config.OwnStore {
-			if found, err := others.Layers.Have(ctx, l, deep); found || err != nil {
+			found, err := others.Layers.Have(ctx, l, deep)
+			if err != nil {
 				return err
+			}
+			if found {
+				result.BadCopies = append(result.BadCopies, badCopy{s.Location(), l.GetKey(), l.Wrong.Error()})
+				return nil
 			}
 		}
 		if l.Wrong != nil {
@@ -229,6 +243,9 @@ func (v *snapshotVerification) write(w io.Writer, prefix string) {
 	}
 	for _, x := range v.Wrong {
 		_, _ = fmt.Fprintf(w, "  %s  %s  %s: %s\n", x.Digest, units.Bytes(x.Size), joinNames(x.Repositories), x.Wrong)
+	}
+	for _, x := range v.BadCopies {
+		verb.Say(w, "bad copy of %s in %s: %s; another region has the layer", x.Key, x.Location, x.Wrong)
 	}
 	if v.Replica != nil {
 		v.Replica.write(w, "replica ")

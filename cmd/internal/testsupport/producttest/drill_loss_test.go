@@ -167,16 +167,17 @@ func (d *drill) inflict(ctx context.Context, op model.Op) error {
 	return d.repairLayers(ctx)
 }
 
-// repairLayers runs a scrub. No promise covers unreferenced layers, so damage is an error only if it remains after garbage collection.
+// repairLayers runs a scrub. No promise covers unreferenced layers, so it accepts damage that garbage collection ends at once.
 func (d *drill) repairLayers(ctx context.Context) error {
 	err := d.command(ctx, "storage scrub --wait")
 	if err == nil || !strings.Contains(err.Error(), "damage remains") {
 		return err
 	}
-	if err := d.checkContent(ctx); err != nil {
-		return err
+	status, statusErr := d.getStorage(ctx)
+	isUsed := func(l *adminv1.DamagedLayer) bool { return len(l.GetImages()) > 0 }
+	if statusErr != nil || slices.ContainsFunc(status.GetScrub().GetDamaged(), isUsed) {
+		return errors.Join(err, statusErr)
 	}
-	time.Sleep(model.GCGrace * 3 / 2)
 	if err := d.command(ctx, "gc run --wait"); err != nil {
 		return err
 	}

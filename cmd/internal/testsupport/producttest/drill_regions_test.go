@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/pontoon-registry/pontoon/cmd/internal/testsupport/producttest/model"
+	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
 // replaceMarker deletes the ownership marker of the home store, and writes it again as admin/ownership.md says.
@@ -32,22 +34,53 @@ func (d *drill) keepOneRegion(ctx context.Context) error {
 	if err := d.removeAndDelete(ctx, "far"); err != nil {
 		return err
 	}
+	before, err := d.verifyBackups(ctx)
+	if err != nil {
+		return err
+	}
 	if err := d.damage(model.Op{Name: model.HomeRegion, From: "layers", Mode: "corrupt"}); err != nil {
 		return err
 	}
 	d.damages = nil // The removal must repair the layers, so later losses get no verification for them.
-	return d.removeAndDelete(ctx, "near")
+	if err := d.removeAndDelete(ctx, "near"); err != nil {
+		return err
+	}
+	after, err := d.verifyBackups(ctx)
+	for name, report := range after {
+		if before[name].passed && !report.passed {
+			return fmt.Errorf("the removal has damaged the backup %s: %s", name, report.text)
+		}
+	}
+	return err
+}
+
+type backupReport struct {
+	passed bool
+	text   string
+}
+
+// verifyBackups runs `pontoon backup verify --deep` for each complete backup, and returns the reports by name.
+func (d *drill) verifyBackups(ctx context.Context) (map[string]backupReport, error) {
+	reports := map[string]backupReport{}
+	res, err := d.snapshots().ListSnapshots(ctx, &adminv1.ListSnapshotsRequest{})
+	for _, s := range res.GetSnapshots() {
+		if s.GetState() == metav1.BackupState_BACKUP_STATE_COMPLETE {
+			out, err := d.client.Command(ctx, "backup", "verify", s.GetName(), "--deep")
+			reports[s.GetName()] = backupReport{err == nil, fmt.Sprint(out, err)}
+		}
+	}
+	return reports, err
 }
 
 // differentCopies matches the problem of a removal that cannot tell which copy of a deleted layer is intact.
-var differentCopies = regexp.MustCompile(`have different copies of (\S+), which older backups need: delete the damaged copy`)
+var differentCopies = regexp.MustCompile(`have different copies of (\S+), which older backups need`)
 
-// removeAndDelete removes a region and deletes its store. If the status advises it, it deletes damaged copies in the home store.
+// removeAndDelete removes a region and deletes its store. It follows the advice of the status for different copies.
 func (d *drill) removeAndDelete(ctx context.Context, region string) error {
 	if err := startRegionRemoval(ctx, d.regions(), region); err != nil {
 		return err
 	}
-	for { // Each round deletes a file, and the context limits their number.
+	for { // The context limits the number of rounds.
 		err := d.command(ctx, "region list --wait 1m")
 		if err == nil {
 			return emptyDir(d.stores[region])
@@ -57,10 +90,28 @@ func (d *drill) removeAndDelete(ctx context.Context, region string) error {
 		if key == nil {
 			return err
 		}
-		if err := os.Remove(filepath.Join(d.stores[model.HomeRegion], key[1])); err != nil {
+		if err := d.resolveDifferentCopies(ctx, key[1]); err != nil {
 			return err
 		}
 	}
+}
+
+// resolveDifferentCopies deletes the copy that a verification names. If only the archived log needs the layer, it expires the backups.
+func (d *drill) resolveDifferentCopies(ctx context.Context, key string) error {
+	reports, err := d.verifyBackups(ctx)
+	if err != nil {
+		return err
+	}
+	badCopy := regexp.MustCompile(`bad copy of ` + regexp.QuoteMeta(key) + ` in filesystem (\S+):`)
+	for _, report := range reports {
+		if store := badCopy.FindStringSubmatch(report.text); store != nil {
+			return os.Remove(filepath.Join(store[1], key))
+		}
+	}
+	if _, err := expireBackups(ctx, d.call); err != nil {
+		return err
+	}
+	return d.command(ctx, "gc run --wait")
 }
 
 // keepIntactBackups is keepOneRegion with corrupted snapshots too. The remaining store must get the intact copies.
