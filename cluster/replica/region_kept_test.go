@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"syscall"
 	"testing"
 	"time"
 
@@ -60,6 +61,32 @@ func TestARemovalWaitsWhileTheLastCopiesOfADeletedLayerDiffer(t *testing.T) {
 			t.Errorf("the copy or the removal has not finished: %v", c.stores())
 		}
 	})
+}
+
+func TestARemovalKeepsAnIntactCopyOfADeletedLayerAfterAReadError(t *testing.T) {
+	for intact, damaged := range map[string]string{"eu": "us", "us": "eu"} {
+		t.Run(intact, func(t *testing.T) {
+			withRegions(t, testTransit, "eu1", func(t *testing.T, c *testRegions) {
+				kept := c.push(20)
+				c.must(`open_backup {id: "%032x" place: "file"}`, 1)
+				c.release(kept)
+				c.addAll()
+				c.remove("ap")
+				c.damage(c.regions[damaged].testStore, kept)
+				c.regions[intact].blobs.Set(blobstest.Fault{Action: "open", Before: syscall.EIO})
+				c.remove("us")
+				c.regions[intact].blobs.Set()
+				check(t, c.regions[damaged].Delete(t.Context(), kept.Key))
+				if c.stores().Named("us") == nil {
+					t.Errorf("the removal has finished while the intact copy in %s was unreadable", intact)
+				}
+				time.Sleep(2 * time.Minute)
+				if !c.primary.has(kept.Layer) || c.stores().Named("us") != nil {
+					t.Errorf("the intact copy in %s is lost, or the removal has not finished: %v", intact, c.stores())
+				}
+			})
+		})
+	}
 }
 
 func TestTheReadOfTheLastStoreContinuesAfterAnError(t *testing.T) {

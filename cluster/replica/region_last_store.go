@@ -65,20 +65,28 @@ func (r *Regions) compareKept(ctx context.Context, last, source RegionStore, l p
 	}
 	reader := r.watched[last.Region].limited
 	l.Digest, err = computeDigest(ctx, reader, source.Blobs, l)
-	if blobs.IsUnreadable(err) || errors.Is(err, blobs.ErrCorrupt) {
+	if errors.Is(err, blobs.ErrCorrupt) {
 		return nil
 	}
 	if err != nil {
-		return storeError(source.Region, err)
+		return keptReadError(source.Region, l.Key, err)
 	}
 	err = reader.Verify(ctx, last.Blobs, l)
 	if _, differs := errors.AsType[*paced.MismatchError](err); differs {
 		return fmt.Errorf("the regions %s and %s have different copies of %s, which older backups need: "+
-			"delete a copy only if `pontoon backup verify NAME --deep` lists it as a bad copy; "+
-			"otherwise keep both, and wait until those backups expire", last.Region, source.Region, l.Key)
+			"run `pontoon backup verify NAME --deep` with REGISTRY_CLUSTER_REGION=%[1]s and with REGISTRY_CLUSTER_REGION=%[2]s, "+
+			"and delete only a listed bad copy; otherwise wait until those backups expire", last.Region, source.Region, l.Key)
 	}
-	if errors.Is(err, blobs.ErrNotFound) || errors.Is(err, blobs.ErrCorrupt) || blobs.IsUnreadable(err) {
-		err = reader.CopyKey(ctx, last.Keys, source.Blobs, l)
+	if errors.Is(err, blobs.ErrNotFound) || errors.Is(err, blobs.ErrCorrupt) {
+		return storeError(last.Region, reader.CopyKey(ctx, last.Keys, source.Blobs, l))
 	}
-	return storeError(last.Region, err)
+	return keptReadError(last.Region, l.Key, err)
+}
+
+// keptReadError adds advice for an unreadable copy. Only the operator may give it up, because it can be the only intact one.
+func keptReadError(region, key string, err error) error {
+	if blobs.IsUnreadable(err) {
+		err = fmt.Errorf("read %s, which older backups need: %w; make it readable, or delete it if that is impossible", key, err)
+	}
+	return storeError(region, err)
 }

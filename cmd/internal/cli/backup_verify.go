@@ -64,7 +64,7 @@ type snapshotVerification struct {
 	Layers int64          `json:"layers"`
 	Bytes  int64          `json:"bytes"`
 	Wrong  []missingLayer `json:"wrong"`
-	// BadCopies lists the layers that are intact only in other regions. The backup is still complete.
+	// BadCopies lists the layers that pass the check only in other regions. They do not fail the verification.
 	BadCopies []badCopy `json:"bad_copies,omitempty"`
 	// Replica is the result for the copies in the replica. ReplicaError is set instead if they are damaged.
 	Replica      *snapshotVerification `json:"replica,omitempty"`

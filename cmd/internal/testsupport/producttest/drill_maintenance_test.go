@@ -24,7 +24,7 @@ func (d *drill) maintain(ctx context.Context, mode string) error {
 	procedures := map[string]func(context.Context) error{
 		"cancel-scrub": d.cancelScrub, "swap-stores": d.swapStores, "approve-deletions": d.approveDeletions,
 		"replace-marker": d.replaceMarker, "keep-one-region": d.keepOneRegion, "keep-intact-backups": d.keepIntactBackups,
-		"jump-clock": d.jumpClock,
+		"jump-clock": d.jumpClock, "remove-corrupt-region": d.removeCorruptRegion,
 	}
 	if mode == "jump-clock" { // The jump exceeds the timeout of a step.
 		ctx = context.WithoutCancel(ctx)

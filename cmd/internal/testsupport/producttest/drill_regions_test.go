@@ -31,6 +31,15 @@ func (d *drill) replaceMarker(ctx context.Context) error {
 
 // keepOneRegion removes and deletes all stores but the home store, whose layers are corrupted without a verification.
 func (d *drill) keepOneRegion(ctx context.Context) error {
+	return d.removeOtherRegions(ctx, model.HomeRegion)
+}
+
+// removeCorruptRegion is like keepOneRegion, but corrupts the store that is removed last.
+func (d *drill) removeCorruptRegion(ctx context.Context) error {
+	return d.removeOtherRegions(ctx, "near")
+}
+
+func (d *drill) removeOtherRegions(ctx context.Context, corrupted string) error {
 	if err := d.removeAndDelete(ctx, "far"); err != nil {
 		return err
 	}
@@ -38,7 +47,7 @@ func (d *drill) keepOneRegion(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := d.damage(model.Op{Name: model.HomeRegion, From: "layers", Mode: "corrupt"}); err != nil {
+	if err := d.damage(model.Op{Name: corrupted, From: "layers", Mode: "corrupt"}); err != nil {
 		return err
 	}
 	d.damages = nil // The removal must repair the layers, so later losses get no verification for them.
@@ -73,7 +82,7 @@ func (d *drill) verifyBackups(ctx context.Context) (map[string]backupReport, err
 }
 
 // differentCopies matches the problem of a removal that cannot tell which copy of a deleted layer is intact.
-var differentCopies = regexp.MustCompile(`have different copies of (\S+), which older backups need`)
+var differentCopies = regexp.MustCompile(`regions (\S+) and (\S+) have different copies of (\S+), which older backups need`)
 
 // removeAndDelete removes a region and deletes its store. It follows the advice of the status for different copies.
 func (d *drill) removeAndDelete(ctx context.Context, region string) error {
@@ -86,26 +95,30 @@ func (d *drill) removeAndDelete(ctx context.Context, region string) error {
 			return emptyDir(d.stores[region])
 		}
 		err = errors.Join(err, d.jobProblems(ctx))
-		key := differentCopies.FindStringSubmatch(err.Error())
-		if key == nil {
+		match := differentCopies.FindStringSubmatch(err.Error())
+		if match == nil {
 			return err
 		}
-		if err := d.resolveDifferentCopies(ctx, key[1]); err != nil {
+		if err := d.resolveDifferentCopies(ctx, match[3], match[1:3]); err != nil {
 			return err
 		}
 	}
 }
 
 // resolveDifferentCopies deletes the copy that a verification names. If only the archived log needs the layer, it expires the backups.
-func (d *drill) resolveDifferentCopies(ctx context.Context, key string) error {
-	reports, err := d.verifyBackups(ctx)
-	if err != nil {
-		return err
-	}
+func (d *drill) resolveDifferentCopies(ctx context.Context, key string, regions []string) error {
+	defer d.site.Set("cluster.region", model.HomeRegion)
 	badCopy := regexp.MustCompile(`bad copy of ` + regexp.QuoteMeta(key) + ` in filesystem (\S+):`)
-	for _, report := range reports {
-		if store := badCopy.FindStringSubmatch(report.text); store != nil {
-			return os.Remove(filepath.Join(store[1], key))
+	for _, region := range regions {
+		d.site.Set("cluster.region", region)
+		reports, err := d.verifyBackups(ctx)
+		if err != nil {
+			return err
+		}
+		for _, report := range reports {
+			if store := badCopy.FindStringSubmatch(report.text); store != nil {
+				return os.Remove(filepath.Join(store[1], key))
+			}
 		}
 	}
 	if _, err := expireBackups(ctx, d.call); err != nil {
