@@ -180,6 +180,8 @@ const (
 	requestTimeout = 10 * time.Minute
 	// streamTimeout limits a streaming call, which reports the progress of a long operation.
 	streamTimeout = 24 * time.Hour
+	// storeTimeout limits a call that reads a whole store at a limited rate.
+	storeTimeout = 30 * 24 * time.Hour
 )
 
 // New returns the handler for all services. It rejects requests that have no identity in their context; see ConnContext,

@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"net/http"
@@ -121,7 +122,7 @@ func (i interceptor) runCall(ctx context.Context, procedure string, timeout time
 	}
 	m := methods[procedure]
 	m.creators = i.creators
-	ctx, cancel := context.WithTimeout(context.WithValue(ctx, methodKey{}, m), timeout)
+	ctx, cancel := context.WithTimeout(context.WithValue(ctx, methodKey{}, m), cmp.Or(m.timeout, timeout))
 	defer cancel()
 	if err := i.checkCall(ctx); err != nil {
 		return toConnectError(err)

@@ -172,31 +172,34 @@ var methods = map[string]method{
 	adminv1connect.CollectionServicePlanCycleProcedure:     onCluster(policy.Review),
 	adminv1connect.CollectionServiceRunCycleProcedure:      onCluster(policy.Administer).auditEvent(metav1.Action_ACTION_REQUEST_CYCLE),
 	adminv1connect.CollectionServiceGiveUpRestoreProcedure: onCluster(policy.Administer).auditCall("gc.giveup"),
-	adminv1connect.CollectionServiceVerifyStoreProcedure:   onCluster(policy.Administer).auditCall("gc.verify"),
+	adminv1connect.CollectionServiceVerifyStoreProcedure:   onCluster(policy.Administer).readingStores().auditCall("gc.verify"),
 	adminv1connect.CollectionServiceAdoptStoreProcedure:    onCluster(policy.Administer).auditCall("gc.adopt"),
 
-	adminv1connect.RegionServiceListRegionsProcedure:  onCluster(policy.Review),
-	adminv1connect.RegionServiceAddRegionsProcedure:   onCluster(policy.Administer).auditEvent(metav1.Action_ACTION_ADD_REGION_STORE),
-	adminv1connect.RegionServiceRemoveRegionProcedure: onCluster(policy.Administer).auditEvent(metav1.Action_ACTION_REMOVE_REGION_STORE),
-	adminv1connect.RegionServiceDeclareRegionLostProcedure: onCluster(policy.Administer).
+	adminv1connect.RegionServiceListRegionsProcedure: onCluster(policy.Review),
+	adminv1connect.RegionServiceAddRegionsProcedure: onCluster(policy.Administer).readingStores().
+		auditEvent(metav1.Action_ACTION_ADD_REGION_STORE),
+	adminv1connect.RegionServiceRemoveRegionProcedure: onCluster(policy.Administer).readingStores().
+		auditEvent(metav1.Action_ACTION_REMOVE_REGION_STORE),
+	adminv1connect.RegionServiceDeclareRegionLostProcedure: onCluster(policy.Administer).readingStores().
 		auditEvent(metav1.Action_ACTION_LOSE_REGION_STORE),
 
 	adminv1connect.StorageServiceGetStorageProcedure:              onCluster(policy.Review),
 	adminv1connect.StorageServiceApproveReplicaDeletionsProcedure: onCluster(policy.Administer).auditCall("replica.approve"),
-	adminv1connect.StorageServiceSwapStoresProcedure:              onCluster(policy.Administer).auditCall("replica.swap"),
+	adminv1connect.StorageServiceSwapStoresProcedure:              onCluster(policy.Administer).readingStores().auditCall("replica.swap"),
 
-	adminv1connect.ReplicaServiceCheckReplicaProcedure: onCluster(policy.Review),
+	adminv1connect.ReplicaServiceCheckReplicaProcedure: onCluster(policy.Review).readingStores(),
 	adminv1connect.ReplicaServiceClaimReplicaProcedure: onCluster(policy.Administer).auditCall("replica.claim"),
-	adminv1connect.ReplicaServicePruneReplicaProcedure: onCluster(policy.Administer).auditCall("replica.prune"),
+	adminv1connect.ReplicaServicePruneReplicaProcedure: onCluster(policy.Administer).readingStores().auditCall("replica.prune"),
 
 	adminv1connect.ScrubServiceGetScrubProcedure:    onCluster(policy.Review),
 	adminv1connect.ScrubServiceStartScrubProcedure:  onCluster(policy.Administer).auditCall("scrub.start"),
 	adminv1connect.ScrubServiceCancelScrubProcedure: onCluster(policy.Administer).auditCall("scrub.cancel"),
 
-	adminv1connect.ProtectionServiceVerifyProtectionProcedure: onCluster(policy.Administer).auditCall("storage.verify"),
+	adminv1connect.ProtectionServiceVerifyProtectionProcedure: onCluster(policy.Administer).readingStores().auditCall("storage.verify"),
 
-	adminv1connect.OldStoreServiceListOldStoresProcedure:  onCluster(policy.Review),
-	adminv1connect.OldStoreServiceDecideOldStoreProcedure: onCluster(policy.Administer).auditEvent(metav1.Action_ACTION_SETTLE_STORE),
+	adminv1connect.OldStoreServiceListOldStoresProcedure: onCluster(policy.Review).readingStores(),
+	adminv1connect.OldStoreServiceDecideOldStoreProcedure: onCluster(policy.Administer).readingStores().
+		auditEvent(metav1.Action_ACTION_SETTLE_STORE),
 
 	// A snapshot contains all manifests, so an auditor may list snapshots but not read one.
 	adminv1connect.SnapshotServiceListSnapshotsProcedure:    onCluster(policy.Review),

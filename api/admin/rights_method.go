@@ -3,6 +3,7 @@ package admin
 import (
 	"net/http"
 	"slices"
+	"time"
 
 	"connectrpc.com/connect"
 
@@ -21,6 +22,8 @@ type method struct {
 	worksDuringOutage       bool
 	// maxBytes replaces maxRequestBytes if it is not zero.
 	maxBytes int
+	// timeout replaces requestTimeout and streamTimeout if it is not zero.
+	timeout time.Duration
 	// forReviewers also admits auditors. The handler must use withoutReviewers for every request that is not meant for them.
 	forReviewers bool
 	// forCreators also admits the users who may create projects. The interceptor sets creators to Config.ProjectCreators.
@@ -79,6 +82,12 @@ func (m method) orProjectCreator() method {
 
 func (m method) orReviewer() method {
 	m.forReviewers = true
+	return m
+}
+
+// readingStores raises the timeout of a method that may list, read or copy a whole store.
+func (m method) readingStores() method {
+	m.timeout = storeTimeout
 	return m
 }
 

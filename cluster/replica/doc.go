@@ -27,7 +27,8 @@
 //     all repositories.
 //   - REPLICA-8: a swap of the roles loses no layer. A layer that was pushed to the old primary store stays in the queue until
 //     the new one has it, and reads fall back meanwhile. Every step is in the metadata, so the next leader continues. A leader
-//     without the old store keeps the queue. A canceled swap leaves the replica as it was.
+//     without the old store keeps the queue. A canceled swap leaves the replica as it was. [Replica.PrepareSwap] first copies
+//     the deleted layers that backups need.
 //   - REPLICA-9: an interrupted copy, read-back or repair of a large layer continues at its last checkpoint, also on the next
 //     leader.
 //   - REPLICA-10: a directory that has lost its marker is filled again only after an operator has confirmed it, because it may

@@ -56,10 +56,10 @@ func (r *Regions) KeptLayersPending() bool { return r.kept.pending.Load() }
 
 // listKept calls visit concurrently for each kept layer, with the number of the stores that have it. It continues after an error
 // of visit.
-func (r *Regions) listKept(ctx context.Context, stores []*Listing, visit func(ListedLayer) error) error {
+func listKept(ctx context.Context, ledger meta.Ledger, storeName string, stores []*Listing, visit func(ListedLayer) error) error {
 	read := func(after string) (page []ListedLayer, next string, err error) {
-		err = r.localView(ctx, func(v *meta.View) error {
-			rows, last, done, err := v.Condemned(r.cfg.StoreName, after, pageSize)
+		err = ledger.View(ctx, meta.Read{Local: true}, func(v *meta.View) error {
+			rows, last, done, err := v.Condemned(storeName, after, pageSize)
 			if !done {
 				next = last
 			}
@@ -74,7 +74,7 @@ func (r *Regions) listKept(ctx context.Context, stores []*Listing, visit func(Li
 	}
 	var visits errgroup.Group
 	visits.SetLimit(concurrentKept)
-	err := listPages(ctx, r.cfg.Ledger, read, stores, func(page []ListedLayer) error {
+	err := listPages(ctx, ledger, read, stores, func(page []ListedLayer) error {
 		health.Progress(ctx)
 		for _, l := range page {
 			visits.Go(func() error { return visit(l) })
@@ -97,7 +97,7 @@ func (r *Regions) KeptOnlyIn(ctx context.Context, region string) (sizes []int64,
 		}
 	}
 	var mu sync.Mutex
-	err = r.listKept(ctx, others, func(l ListedLayer) error {
+	err = listKept(ctx, r.cfg.Ledger, r.cfg.StoreName, others, func(l ListedLayer) error {
 		if l.Found > 0 {
 			return nil
 		}
@@ -133,7 +133,7 @@ func (r *Regions) copyKeptLayers(ctx context.Context) error {
 		}
 	}
 	if len(stores) > 1 {
-		err := r.listKept(ctx, targets, func(l ListedLayer) error {
+		err := listKept(ctx, r.cfg.Ledger, r.cfg.StoreName, targets, func(l ListedLayer) error {
 			if l.Found == len(targets) {
 				return nil
 			}
@@ -194,9 +194,18 @@ func (r *Regions) copyKept(ctx context.Context, to, from RegionStore, l paced.La
 func computeDigest(ctx context.Context, reader *paced.Reader, from blobs.Source, l paced.Layer) (string, error) {
 	health.Progress(ctx)
 	l.Digest = digest.FromBytes(nil).String()
-	err := reader.Verify(ctx, from, l)
+	err := verifyKept(ctx, reader, from, l)
 	if mismatch := new(paced.MismatchError); errors.As(err, &mismatch) {
 		return mismatch.Computed, nil
 	}
 	return l.Digest, err
+}
+
+// verifyKept reads a layer again after a wrong checksum, because the damage may have happened in transit.
+func verifyKept(ctx context.Context, reader *paced.Reader, from blobs.Source, l paced.Layer) error {
+	err := reader.Verify(ctx, from, l)
+	if _, differs := errors.AsType[*paced.MismatchError](err); differs || !errors.Is(err, blobs.ErrCorrupt) {
+		return err
+	}
+	return reader.Verify(ctx, from, l)
 }

@@ -46,7 +46,7 @@ func (c *removalCheck) verifyLastStore(ctx context.Context, last, source RegionS
 	if _, err := c.dropMissingCopies(ctx, last, listing); err != nil {
 		return err
 	}
-	return c.listKept(ctx, nil, func(l ListedLayer) error {
+	return listKept(ctx, c.cfg.Ledger, c.cfg.StoreName, nil, func(l ListedLayer) error {
 		if _, equal := p.equal.Load(l.Key); equal {
 			return nil
 		}
@@ -71,7 +71,7 @@ func (r *Regions) compareKept(ctx context.Context, last, source RegionStore, l p
 	if err != nil {
 		return keptReadError(source.Region, l.Key, err)
 	}
-	err = reader.Verify(ctx, last.Blobs, l)
+	err = verifyKept(ctx, reader, last.Blobs, l)
 	if _, differs := errors.AsType[*paced.MismatchError](err); differs {
 		return fmt.Errorf("the regions %s and %s have different copies of %s, which older backups need: "+
 			"run `pontoon backup verify NAME --deep` with REGISTRY_CLUSTER_REGION=%[1]s and with REGISTRY_CLUSTER_REGION=%[2]s, "+
@@ -86,7 +86,8 @@ func (r *Regions) compareKept(ctx context.Context, last, source RegionStore, l p
 // keptReadError adds advice for an unreadable copy. Only the operator may give it up, because it can be the only intact one.
 func keptReadError(region, key string, err error) error {
 	if blobs.IsUnreadable(err) {
-		err = fmt.Errorf("read %s, which older backups need: %w; make it readable, or delete it if that is impossible", key, err)
+		err = fmt.Errorf("read %s, which older backups need: %w; it may be the only intact copy: "+
+			"make it readable, or delete it if that is impossible", key, err)
 	}
 	return storeError(region, err)
 }

@@ -19,7 +19,7 @@ func newRegionDeclareLost(a *app) *cobra.Command {
 			"A store that is only unreachable needs no command: it catches up when it returns.\n\n" +
 			"The preview lists the images that need a layer that no other usable store has. They must be pushed again.\n" +
 			"If one of two stores is still readable, or its entry has changed, the command first reads all layers in the other\n" +
-			"store, at scrub.bandwidth. --accept-loss skips that.",
+			"store, at scrub.bandwidth. --accept-loss skips that. Run it on a node, because a load balancer may time out.",
 		Example: "  pontoon region declare-lost ap --dry-run\n  pontoon region declare-lost ap", Args: exactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			send := func(preview bool) (*adminv1.DeclareRegionLostResponse, error) {

@@ -21,9 +21,10 @@ func newStorageSwap(a *app) *cobra.Command {
 		Use: "swap", Short: "Make the replica the primary store, and the primary store the replica",
 		Long: "Exchange the roles of the two stores while the cluster serves, for example to move to another bucket. " +
 			"Every node must have the\n" +
-			"same replica section, and the replica must be complete. Uploads that are running may have to start again.\n\n" +
+			"same replica section, and the replica must be complete. Uploads that are running may have to start again.\n" +
+			"The command first copies the deleted layers that backups need. If it is interrupted then, repeat it on a node.\n\n" +
 			"The roles are stored in the metadata, so the configuration file need not change. The leader finishes the swap even if this\n" +
-			"command is interrupted. While a swap is in progress, the command only waits for it.",
+			"command is interrupted later. While a swap is in progress, the command only waits for it.",
 		Example: "  pontoon storage swap --dry-run\n  pontoon storage swap", Args: exactArgs(0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			ctx := cmd.Context()
@@ -44,7 +45,7 @@ func newStorageSwap(a *app) *cobra.Command {
 					return err
 				}
 				req := &adminv1.SwapStoresRequest{Primary: target}
-				if _, err := call(ctx, a, storageService, storageClient.SwapStores, req); err != nil {
+				if _, err := call(ctx, a, storageService.withTimeout(noTimeout), storageClient.SwapStores, req); err != nil {
 					return err
 				}
 			}

@@ -76,7 +76,7 @@ func (a *Admin) PlanSwap(ctx context.Context, primary string) (*metav1.SwapStore
 	case to.unsuitable != "":
 		return nil, reject(to.unsuitable)
 	}
-	err := a.Member.Replicas[from].CheckSwap(ctx)
+	err := a.Member.Replicas[from].PrepareSwap(ctx)
 	if err == nil {
 		err = owner.NewHeldMark(to.Objects, a.Member.Owner.ownership, a.Member.log).Prove(ctx)
 	}

@@ -1,0 +1,49 @@
+package replica
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/pontoon-registry/pontoon/blobs"
+	"github.com/pontoon-registry/pontoon/blobs/paced"
+)
+
+// PrepareSwap is like CheckSwap, but also copies the deleted layers that backups need (REPLICA-8). The replica lacks those that
+// were deleted before it was complete. After an interruption, the next call skips the finished layers.
+func (r *Replica) PrepareSwap(ctx context.Context) error {
+	if err := r.CheckSwap(ctx); err != nil {
+		return err
+	}
+	err := listKept(ctx, r.cfg.Ledger, r.cfg.PrimaryName, nil, func(l ListedLayer) error {
+		if err := r.copyKept(ctx, l.Layer); err != nil {
+			return fmt.Errorf("copy %s, which older backups need: %w", l.Key, err)
+		}
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	return r.CheckSwap(ctx)
+}
+
+// copyKept copies a kept layer if only the primary store has it.
+func (r *Replica) copyKept(ctx context.Context, l paced.Layer) (err error) {
+	from, to := r.cfg.Primary, r.cfg.Replica
+	if absent, err := isAbsent(ctx, to.Blobs, l); !absent || err != nil {
+		return err
+	}
+	if lost, err := isAbsent(ctx, from.Blobs, l); lost || err != nil {
+		return err
+	}
+	l.Digest, err = computeDigest(ctx, r.reader, from.Blobs, l)
+	switch {
+	case errors.Is(err, blobs.ErrCorrupt), errors.Is(err, blobs.ErrNotFound):
+		return nil
+	case blobs.IsUnreadable(err):
+		return fmt.Errorf("%w; make it readable in the primary store, or wait until those backups expire", err)
+	case err != nil:
+		return err
+	}
+	return r.reader.CopyKey(ctx, to.Keys, from.Blobs, l)
+}
