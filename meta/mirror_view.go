@@ -8,6 +8,7 @@ import (
 
 	"github.com/pontoon-registry/pontoon/meta/field"
 	"github.com/pontoon-registry/pontoon/meta/policy"
+	"github.com/pontoon-registry/pontoon/meta/units"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
@@ -122,8 +123,12 @@ func (m Mirrors) OnceNamed(repository, tag string, d Digest) (bool, error) {
 	return slices.ContainsFunc(values, func(v Value) bool { return Digest(v.GetDigest()) == d }), err
 }
 
-// NeverTagged lists the digests of at most n images that have no pin, no index and no current or former tag, after the given digest.
-func (v *View) NeverTagged(repository, after string, n int) (digests []string, more bool, err error) {
+// recentPull is how long after a pull a formerly tagged image may still be deployed.
+const recentPull = 90 * units.Day
+
+// UsedByDigest lists the digests of at most n images that have no tag, pin or index, after the given digest. An image with
+// former tags must have a recent pull, and the patterns must not exclude it.
+func (v *View) UsedByDigest(repository string, except []string, after string, n int) (digests []string, more bool, err error) {
 	prefix := nameKey(nil, rangeManifest, repository)
 	last, _ := ParseDigest(after) // empty for the first page
 	return list(&v.rows, prefix, afterDigest(prefix, last), n, func(rest, _ []byte) (string, bool) {
@@ -133,7 +138,10 @@ func (v *View) NeverTagged(repository, after string, n int) (digests []string, m
 		}
 		pinned, _ := v.HasPin(repository, d) // errors are kept in rows.err
 		tags, _ := v.TagsEver(repository, d)
-		return d.String(), !pinned && len(tags) == 0 && v.evaluatorWith(nil, repository, 0).isImage(d)
+		pulls := v.pulls(repository, d)
+		isPulled := pulls.GetCount() > 0 && v.clock.GetWallTime()-pulls.GetLastWallTime() < recentPull
+		isUsed := len(tags) == 0 || (isPulled && !v.Excludes(except, repository, d))
+		return d.String(), !pinned && isUsed && v.evaluatorWith(nil, repository, 0).isImage(d)
 	})
 }
 

@@ -40,7 +40,7 @@ func (c *Console) mirrorForm(v *visit, at place, old *adminv1.Mirror) *page {
 	}
 	f := &inputForm{ID: "save-mirror", Key: "frame.button.save", Cancel: at.URL, Do: func() error { return c.saveMirror(v, at, old) }}
 	f.Fields, f.More = mirrorFields(r, remotes)
-	p.Body = []element{f}
+	p.Body = []element{note(warn, tr("mirrors.untagged")), f}
 	if old != nil {
 		p.Title, f.Seen = v.text("mirrors.edit", at.shortName(old.GetName())), fingerprint(old.GetRuleRevision())
 		return p

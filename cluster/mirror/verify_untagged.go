@@ -12,10 +12,13 @@ func (s *verification) checksUntagged() bool {
 	return !s.tagsOnly && !s.rule.GetPull() && copiesPinned(s.rule)
 }
 
-// compareUntagged lists the images that were pushed only by digest, and that the target lacks. They are not failures, because a rule does
+// compareUntagged lists the untagged images that may be in use, and that the target lacks. They are not failures, because a rule does
 // not copy them, and an abandoned push leaves such an image too.
 func (s *verification) compareUntagged(ctx context.Context, r route) error {
-	for digest, err := range s.local.names(ctx, r.local, (*meta.View).NeverTagged) {
+	used := func(v *meta.View, repository, after string, n int) ([]string, bool, error) {
+		return v.UsedByDigest(repository, s.rule.GetExceptTags(), after, n)
+	}
+	for digest, err := range s.local.names(ctx, r.local, used) {
 		if err != nil {
 			return err
 		}
@@ -27,7 +30,7 @@ func (s *verification) compareUntagged(ctx context.Context, r route) error {
 		if err != nil {
 			err = s.recordError(ctx, r, digest, err)
 		} else if has.digest == "" {
-			const reason = "pushed only by digest, and not pinned"
+			const reason = "neither tagged nor pinned"
 			err = s.record(&adminv1.MirrorDifference{Repository: r.local, Tag: digest, Kind: kindUntagged, Here: digest, Reason: reason})
 		}
 		if err != nil {

@@ -25,3 +25,14 @@ func TestVerifyListsImagesThatWerePushedByDigest(t *testing.T) {
 		w.wantEqual(len(w.wantVerified("out").GetDifferences()), 0)
 	})
 }
+
+func TestVerifyListsAPulledImageWhoseTagHasMoved(t *testing.T) {
+	withMirrorRig(t, plainRegistry, func(w *mirrorRig) {
+		d := w.publish(w.image("deployed"), "team/app", "v1").Digest
+		w.push("team/app:v1", "tagged")
+		w.do(`add_pulls {pulls {repository: "team/app" digest: %+q count: 1}}`, metatest.Digest(d).Bytes())
+		w.create("out", pushRule("**", "far:"))
+		w.run("out")
+		w.wantEqual(w.wantVerified("out", "team/app "+d.String()+" untagged").GetUntagged(), 1)
+	})
+}

@@ -68,6 +68,9 @@ func (mf *mirrorFlags) applyTo(cmd *cobra.Command, rule *metav1.MirrorRule) (err
 	return err
 }
 
+const untaggedWarning = "untagged images are not copied: tag the images that clients pull by digest, " +
+	"or pin them in the source if the rule selects all tags"
+
 func newReplicationCreate(a *app) *cobra.Command {
 	req, flags := &adminv1.CreateMirrorRequest{Rule: &metav1.MirrorRule{}}, &mirrorFlags{overwrite: objectfile.OverwriteModes[0]}
 	cmd := &cobra.Command{
@@ -75,7 +78,7 @@ func newReplicationCreate(a *app) *cobra.Command {
 		Short: "Create a replication rule that copies images to or from a remote registry",
 		Long: "Create a replication rule that copies images, signatures and referrers to or from a remote registry.\n\n" +
 			"Either SOURCE or TARGET is a local repository or pattern. The other is REMOTE:PATTERN, or REMOTE: to keep the same names.\n" +
-			"A push rule replicates after every push. A pull rule runs on its --schedule, or when you run `pontoon replication run`.\n" +
+			"A push rule replicates each pushed tag. A pull rule runs on its --schedule, or when you run `pontoon replication run`.\n" +
 			"The rule belongs to the project of the local repositories. Only a rule for ** has no project.\n" +
 			"The rule stops if you are no longer an admin of its repositories.",
 		Example: "  pontoon replication create team/dr 'team/**' team/standby:\n" +
@@ -100,6 +103,7 @@ func newReplicationCreate(a *app) *cobra.Command {
 			}
 			verb.Warn(cmd.ErrOrStderr(), res.GetWarnings())
 			verb.WarnOfProject(cmd.ErrOrStderr(), req.GetRule().GetRepositories())
+			verb.Warn(cmd.ErrOrStderr(), []string{untaggedWarning})
 			next := "it starts by copying all existing tags: see `pontoon replication show %[1]s`"
 			switch {
 			case req.GetPaused():

@@ -25,6 +25,8 @@ type retentionScenario struct {
 
 // TestRetentionAgreesAcrossAMirror checks two properties: after a mirror run, keep.newest keeps the same tags on both sides, and
 // a mirror run does not change which tags keep.last_pulled keeps. To repeat a failure, run the subtest of its seed.
+//
+//test:norace
 func TestRetentionAgreesAcrossAMirror(t *testing.T) {
 	seeds := 36
 	if os.Getenv("BRIEF") != "" {

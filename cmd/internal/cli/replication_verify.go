@@ -18,11 +18,11 @@ const maxMirrorDifferences = 100_000
 func newReplicationVerify(a *app) *cobra.Command {
 	req := &adminv1.VerifyMirrorRequest{}
 	cmd := &cobra.Command{
-		Use: "verify NAME", Short: "Check that the target of a replication rule has all images of the source",
+		Use: "verify NAME", Short: "Check that the target of a replication rule has all tags of the source",
 		Long: "Compare this cluster, at a single log index, with the remote: " +
 			"every source tag with its platforms, layers and signatures.\n" +
 			"Nothing is changed. The exit code is 1 if a tag is missing, different or incomplete, and 5 if the remote does not respond.\n" +
-			"Tags that exist only at the target, and unpinned images that were pushed only by digest, are listed, but are not failures.",
+			"Tags that exist only at the target, and missing unpinned images that may be used by digest, are listed, but are not failures.",
 		Example: "  pontoon replication verify team/dr", Args: nameArg,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			req.Name = args[0]
@@ -42,7 +42,7 @@ func newReplicationVerify(a *app) *cobra.Command {
 			}
 			if all.Untagged == nil {
 				verb.Say(cmd.ErrOrStderr(),
-					"images that were pushed only by digest were not checked, unless they are pinned and the rule selects all tags")
+					"untagged images were not checked, unless they are pinned and the rule selects all tags")
 			}
 			if n := all.GetUntagged(); n > 0 {
 				verb.Warn(cmd.ErrOrStderr(), []string{"the target lacks " + verb.Count(n, "untagged image") +
