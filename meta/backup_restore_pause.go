@@ -95,15 +95,22 @@ func (t *change) resumeOutdated(c *metav1.ResumeWebhooks) (*metav1.Result, error
 	return countResult(1, false), nil
 }
 
-// resume ends the pause. The result's count is 1 if the cluster was paused. After a restore, it also approves scheduled
-// retention, unless the cluster was recovered since.
+// resume ends the pause. The result's count is 1 if the cluster was paused, or if the command accepts revocations of copies.
+// After a restore, it also approves scheduled retention, unless the cluster was recovered since.
 func (t *change) resume(c *metav1.ResumeWebhooks) (*metav1.Result, error) {
+	result := countResult(0, false)
+	if t.system.GetVersion() >= version12 && len(c.GetAccepted()) > 0 {
+		if err := t.acceptCopyRevocations(c.GetAccepted()); err != nil {
+			return nil, err
+		}
+		result = countResult(1, false)
+	}
 	supported := t.system.GetVersion() >= versionOfOutdated
 	if supported && c.GetIncarnation() > 0 {
 		return t.resumeOutdated(c)
 	}
 	if !paused(t.system) {
-		return countResult(0, false), nil
+		return result, nil
 	}
 	row := proto.CloneOf(t.system)
 	if row.GetRecovered() != nil {

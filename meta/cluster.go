@@ -26,6 +26,7 @@ var clusterFeature = feature{
 		command(version1, nodesOnly, withChange(cluster.openTerm), beforeInit, idempotent),
 		command(version1, adminOfAll, (*txn).finalizeUpgrade),
 		command(version2, nodesOnly, withChange(cluster.raiseIncarnation)),
+		command(version12, nodesOnly, (*txn).recordCopyRevocations),
 	},
 	ranges: []keyRange{
 		{rangeSystem, "system", restoreRewrite},

@@ -29,7 +29,8 @@ func newClusterResume(a *app) *cobra.Command {
 			"The same applies after `pontoon cluster recover`. Do not run it in a drill.\n\n" +
 			"A cluster is outdated if its stores have a newer state, or another cluster has taken over. It then also rejects pushes.\n" +
 			"`pontoon status` says how to get the newer state back. Resuming loses that state, and requires --discard-newer.\n" +
-			"If the cluster has two histories, that flag keeps the history of this node.",
+			"If the cluster has two histories, that flag keeps the history of this node.\n" +
+			"It also ends the problem missing-revocation, after you have repeated the revocations of a copy.",
 		Example: "  pontoon cluster resume --dry-run\n  pontoon cluster resume", Args: exactArgs(0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if yes, err := a.confirmResume(cmd, consent); !yes {
@@ -42,8 +43,8 @@ func newClusterResume(a *app) *cobra.Command {
 			case !res.GetResumed():
 				return a.showf(res, notPaused)
 			case req.GetDiscardNewer():
-				return a.showf(res, "resumed pushes and %s. Repeat recent revocations, and run `pontoon gc verify --mark-lost` "+
-					"to find the layers that the newer state has deleted", a.describeResumedJobs(cmd))
+				return a.showf(res, "resumed pushes and %s. Repeat recent revocations. If the other history owned the store, "+
+					"run `pontoon gc verify --mark-lost` to find the layers that it has deleted", a.describeResumedJobs(cmd))
 			}
 			return a.showf(res, "resumed %s", a.describeResumedJobs(cmd))
 		},

@@ -92,7 +92,7 @@ const maxLostImages = 5
 // protection that is configured and fails is a problem of its job.
 func diagnoseProtection(s *adminv1.GetStatusResponse) (out findings) {
 	for _, notice := range s.GetNotices() {
-		if slices.Contains(notice.GetOrigin().GetIds(), jobs.MissingRevocation) { // A warning would change the exit code after a drill.
+		if slices.Contains(notice.GetOrigin().GetIds(), jobs.UnreadableCopy) { // A warning would change the exit code after a drill.
 			out = append(out, note("protection", "%s", notice.GetText())...)
 		}
 	}

@@ -29,11 +29,13 @@ const (
 	Outdated       = "outdated"
 	OtherCopy      = "other-copy"
 	Recovered      = "recovered"
+
+	MissingRevocation = "missing-revocation"
 )
 
-// MissingRevocation is the ID in the origin of the notices about revocations in copies of the cluster. No job reports it, because
+// UnreadableCopy is the ID in the origin of the notices about unreadable heads of other clusters. No job reports it, because
 // a drill must not change the exit codes of production.
-const MissingRevocation = "missing-revocation"
+const UnreadableCopy = "unreadable-copy"
 
 // resources has the resource that a job works on, for the problems that name none.
 var resources = map[string]string{
@@ -136,7 +138,7 @@ func (c cause) isUnrelated(r report) bool {
 	if r.GetId() == "layers-missing" {
 		return c.id == StoreRejects || c.id == StoreFull
 	}
-	return r.GetId() == BucketSettings || r.GetId() == "deletion-held"
+	return slices.Contains([]string{BucketSettings, MissingRevocation, "deletion-held"}, r.GetId())
 }
 
 // isNeededBy reports whether r is an unspecific error of a job that needs the resource of c.

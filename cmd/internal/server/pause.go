@@ -21,7 +21,7 @@ func (r *registry) openPause(ctx context.Context, ledger meta.Ledger) {
 		Ledger:     ledger,
 		Locations:  func() []outdated.Location { return r.storage.Locations() }, // r.storage needs the guard, and is set later
 		LogInStore: r.cfg.Backup.Enabled && r.cfg.Backup.Log && storage.BackupsFollowLayers(r.cfg),
-		Drill:      !r.cfg.Backup.Enabled && loaded != nil && loaded.Named("backup.enabled"),
+		BackupsOff: !r.cfg.Backup.Enabled && loaded != nil && loaded.Named("backup.enabled"),
 		MaxAge:     r.cfg.Standby.MaxAge,
 		Log:        r.log,
 

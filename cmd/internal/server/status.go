@@ -53,7 +53,7 @@ func (s *statusService) Status(ctx context.Context) (*adminv1.GetStatusResponse,
 	out := s.nodeStatus(ctx)
 	out.Jobs = s.jobs.Collect(ctx, out.GetMembers())
 	jobs.ExplainChecks(out.GetNode(), out.GetJobs())
-	out.Notices = s.pause.Notices(ctx)
+	out.Notices = s.pause.Notices()
 	out.Protection = s.checks.Verification.Status(ctx)
 	regions, _ := s.storage.ReadRegions(ctx) // A node without metadata has a status too.
 	s.checks.AddMemberLosses(out, regions, s.jobs.BrokenLinks(ctx, out.GetMembers()))

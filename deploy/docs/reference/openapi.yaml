@@ -11678,7 +11678,7 @@ components:
         untagged:
           type: string
           format: int64
-          description: 'The number of images that were pushed only by digest, and that the target lacks because they are not pinned. It is absent if such images were not checked: for a pull rule, a rule with tags, or with tags_only.'
+          description: 'The number of untagged images that may be in use, and that the target lacks because they are not pinned. It is absent if such images were not checked: for a pull rule, a rule with tags, or with tags_only.'
     pontoon.admin.v1.VerifyProgress:
       type: object
       properties:

@@ -18,15 +18,15 @@
 //     With [Config.IgnoreRevocations], only the time applies.
 //   - OUTDATED-5: resuming starts a new incarnation, so it overwrites no newer backup.
 //   - OUTDATED-6: a recovered cluster is a guest until it takes ownership of the store. A guest writes no audit file, backs up under
-//     [backup.GuestID], and writes heads only for OUTDATED-9, to a separate folder. So a drill never pauses the original.
+//     [backup.GuestID], and writes heads only for its revocations, to a separate folder. So it never pauses a running original.
 //     If the store has no marker of the cluster, resuming ends that wait.
 //   - OUTDATED-7: a pause that only a copy of the primary store has caused is recorded as such. With the original store, the
 //     cluster serves pulls again, and resumes without a loss.
-//   - OUTDATED-8: a cluster pauses if a cluster that was restored from it has revoked access while it was stopped, as before a
-//     canceled restore. It must have been stopped since the restore, or for ten minutes. That needs command version 12.
-//     A copy with backups turned off pauses nothing, and neither does one whose original was still in use a day after the restore.
-//   - OUTDATED-9: any other revocation of a restored copy or a guest may be that of a drill, and restricts nothing. Each node
-//     reports it in [Guard.Notices] for 30 days, or until the copy's heads are deleted. That also needs command version 12.
+//   - OUTDATED-8: a cluster pauses if a restored copy or a guest has revoked access in its place, as before a canceled restore. It must
+//     have been stopped since the copy was made, or for ten minutes. A drill ([Config.BackupsOff]) pauses nothing, and neither
+//     does a copy whose original was still in use a day later. That needs command version 12.
+//   - OUTDATED-9: any other revocation of such a copy is a problem until an operator resumes the cluster, except that of a drill
+//     next to the running cluster. It is in the replicated state, so it outlasts a failover. That also needs command version 12.
 //
 // # Non-guarantees
 //

@@ -34,8 +34,8 @@ type Config struct {
 	Locations func() []Location
 	// LogInStore is true if the log is archived in the stores of the layers.
 	LogInStore bool
-	// Drill is true if the configuration turns backups off, as in a test of a restore. Its revocations do not pause the original.
-	Drill bool
+	// BackupsOff is true if the configuration turns backups off, as in a drill.
+	BackupsOff bool
 	// MaxAge is how long an outdated cluster serves clients.
 	MaxAge time.Duration
 	// IgnoreRevocations lets it serve for that time although it lacks a revocation.

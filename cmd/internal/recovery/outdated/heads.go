@@ -43,7 +43,7 @@ type head struct {
 	PossiblyRevoked succession.Moment `json:"possibly_revoked,omitzero"`
 	// Restored has the wall time of each restore that led to this cluster, by the ID of its source.
 	Restored map[string]int64 `json:"restored,omitempty"`
-	// Drill is Config.Drill.
+	// Drill is true for a copy with Config.BackupsOff that has not been resumed.
 	Drill bool `json:"drill,omitempty"`
 	// Tentative is true for a restored cluster that has neither resumed nor taken the store, and so may be a drill.
 	Tentative bool `json:"tentative,omitempty"`
@@ -58,7 +58,7 @@ type head struct {
 	cluster string
 }
 
-// isGuest reports whether a guest has written the head. Such a head is only reported (OUTDATED-9).
+// isGuest reports whether a guest has written the head. Only its revocations matter (OUTDATED-8 and OUTDATED-9).
 func (h head) isGuest() bool { return strings.HasSuffix(h.cluster, backup.GuestSuffix) }
 
 func (h head) position() backup.Position {

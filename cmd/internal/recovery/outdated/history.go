@@ -29,8 +29,8 @@ type ownHistory struct {
 	succession.History
 	system *metav1.System
 	log    backup.Entries
-	// paused is meta.View.Paused.
-	paused bool
+	// paused is meta.View.Paused, and backupsOff is Config.BackupsOff.
+	paused, backupsOff bool
 	// revoked and firstRevoked are the values for the head.
 	revoked      int64
 	firstRevoked []int64
@@ -44,7 +44,7 @@ func (g *Guard) readHistory(ctx context.Context, read meta.Read) (own ownHistory
 		own, err = historyOf(v)
 		return err
 	})
-	own.log = g.cfg.Node
+	own.log, own.backupsOff = g.cfg.Node, g.cfg.BackupsOff
 	switch {
 	case err != nil:
 		return own, fmt.Errorf("%w: %w", errNoQuorum, err)

@@ -101,7 +101,8 @@ func (p *publisher) publishFinding(ctx context.Context, l Location, f finding, f
 	revokedSinceRestore := own.system.GetRestored() != nil && own.revoked != 0 && isWrittenAnyway
 	needsHead := f.owned || usable || revokedSinceRestore
 	if s.findings.Guest {
-		needsHead = isWrittenAnyway && own.revoked > max(p.last.Revoked, meta.LifeWallTime(s.self.Life))
+		isNew := own.revoked > p.last.Revoked || own.isDrill() != p.last.Drill
+		needsHead = isWrittenAnyway && isNew && own.revoked > meta.LifeWallTime(s.self.Life)
 	}
 	if owner.OwnershipOf(own.system) != s.self || !needsHead {
 		return nil
@@ -109,10 +110,10 @@ func (p *publisher) publishFinding(ctx context.Context, l Location, f finding, f
 	next := head{History: own.History, Incarnation: s.self.Incarnation, Life: s.self.Life, Owned: f.owned, Revoked: own.revoked}
 	next.Store, next.Witnessed, next.Written, next.FirstRevoked = l.Name, f.witnessed, time.Now(), own.firstRevoked
 	next.Tentative = own.paused && !f.owned
-	next.Restored, next.Drill = restoreTimes(own.system), p.cfg.Drill
+	next.Restored, next.Drill = restoreTimes(own.system), own.isDrill()
 	next.PossiblyRevoked = p.accessChanges.last(own.log, own.lastUnrecorded(), changesAccess)
 	next.cluster = s.cluster.ID
-	if s.findings.Guest { // No comparison reads this folder, and the garbage of the finding belongs to the original (OUTDATED-6).
+	if s.findings.Guest { // The garbage of the finding belongs to the original (OUTDATED-6).
 		next.cluster += backup.GuestSuffix
 		return p.write(ctx, l, finding{}, next)
 	}
@@ -133,7 +134,9 @@ func (p *publisher) isDue(next head, f finding, silence time.Duration, flush boo
 	switch {
 	case p.last.isGuest(), next.Incarnation != p.last.Incarnation, next.Owned != p.last.Owned, next.Witnessed != p.last.Witnessed:
 		return true
-	case next.Tentative != p.last.Tentative, !slices.Equal(next.Timelines, p.last.Timelines), !listed && f.began.After(p.stored):
+	case next.Tentative != p.last.Tentative, next.Drill != p.last.Drill:
+		return true
+	case !slices.Equal(next.Timelines, p.last.Timelines), !listed && f.began.After(p.stored):
 		return true
 	case revoked && (flush || age >= changeInterval):
 		return true

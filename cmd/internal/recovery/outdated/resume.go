@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 
 	"github.com/pontoon-registry/pontoon/cmd/internal/recovery/succession"
 	"github.com/pontoon-registry/pontoon/meta"
@@ -15,14 +16,43 @@ import (
 // maxLifeElements keeps a life within its limit of 255 bytes.
 const maxLifeElements = 7
 
+const notFinalized = "the upgrade is not finalized: upgrade all nodes, run `pontoon cluster finalize`, and try again"
+
 // PlanResume returns the command that makes this cluster's history the valid one, and describes what that loses. The command is nil
 // if there is no other history, and loss is empty if it only ends a pause. PlanResume fails if the cluster would be paused again.
 func (g *Guard) PlanResume(ctx context.Context) (_ *metav1.ResumeWebhooks, loss string, err error) {
-	if _, err := g.readHistory(ctx, meta.Read{}); err != nil {
+	own, err := g.readHistory(ctx, meta.Read{})
+	if err != nil {
 		return nil, "", err
 	}
+	var readers sync.WaitGroup
+	for _, l := range g.cfg.Locations() {
+		readers.Go(func() { g.publisherOf(l).updateCopies(ctx, l, firstTimeout) })
+	}
 	_ = g.compare(ctx, firstReading, g.cfg.Locations()...) // describeLoss reports the errors.
+	readers.Wait()
 	s := g.state.Load()
+	resume, loss, err := s.planIncarnation()
+	if err != nil {
+		return nil, "", err
+	}
+	missing := g.copyRevocations(own)
+	switch {
+	case len(missing) == 0:
+		return resume, loss, nil
+	case resume != nil && s.pauseCause() == succession.Canceled:
+		resume.Accepted = missing
+		return resume, loss + ". That includes " + describeCopyRevocations(missing), nil
+	case resume != nil, own.paused, s.findings.Conflict != nil: // The status reports the revocations afterwards.
+		return resume, loss, nil
+	case s.version < versionOfTimelines:
+		return nil, "", cannotResume(notFinalized)
+	}
+	return &metav1.ResumeWebhooks{Accepted: missing}, describeCopyRevocations(missing) + ", unless you have repeated them", nil
+}
+
+// planIncarnation is PlanResume without the revocations of copies.
+func (s *state) planIncarnation() (_ *metav1.ResumeWebhooks, loss string, err error) {
 	conflict := s.findings.Conflict
 	takenOver := conflict != nil && conflict.Successor.Cause.IsTakeover()
 	switch {
@@ -32,7 +62,7 @@ func (g *Guard) PlanResume(ctx context.Context) (_ *metav1.ResumeWebhooks, loss 
 		return nil, "", cannotResume(fmt.Sprintf("another cluster has taken over %s. "+
 			"Only if that cluster is permanently gone, or was a drill, %s, and try again", conflict, conflict.TakeBack()))
 	case s.version < versionOfResume:
-		return nil, "", cannotResume("the upgrade is not finalized: upgrade all nodes, run `pontoon cluster finalize`, and try again")
+		return nil, "", cannotResume(notFinalized)
 	case s.isCorrected():
 		return s.nextIncarnation(), "", nil
 	}

@@ -37,8 +37,8 @@ func (f *finding) addOtherClusters(ctx context.Context, archive blobs.Archive, o
 	}
 	maps.DeleteFunc(r.heads, func(_ string, h head) bool {
 		// Its own heads have been compared, and a predecessor was replaced on purpose.
-		hasTakenOver := f.Successor.Cause.IsTakeover() && !h.Tentative && !meta.InLineage(own.system, h.cluster)
-		return h.isGuest() || (!hasTakenOver && !own.missedRevocationOf(h))
+		hasTakenOver := f.Successor.Cause.IsTakeover() && !h.Tentative && !h.isGuest() && !meta.InLineage(own.system, h.cluster)
+		return !hasTakenOver && !own.missedRevocationOf(h)
 	})
 	f.missingRevocation = max(f.missingRevocation, own.missingRevocation(r.heads), own.missingAccessChange(r.heads))
 	if f.Successor.Cause != "" {
@@ -50,20 +50,33 @@ func (f *finding) addOtherClusters(ctx context.Context, archive blobs.Archive, o
 	}
 }
 
-// missedRevocationOf reports whether a cluster that was restored from this one has revoked access in its place (OUTDATED-8).
-// A drill differs only in that its original runs meanwhile.
+// missedRevocationOf reports whether a copy has revoked access in place of this cluster (OUTDATED-8).
 func (o ownHistory) missedRevocationOf(h head) bool {
-	restored, isSource := h.Restored[o.system.GetClusterId()]
-	if !isSource || h.Drill || h.Revoked == 0 || h.Incarnation <= o.system.GetIncarnation() {
+	copied := o.copyTime(h)
+	isDismissed := h.Incarnation <= o.system.GetIncarnation() || o.recordOf(h.cluster, h.Revoked).GetAccepted()
+	if copied == 0 || h.Drill || isDismissed {
 		return false
 	}
 	missed := func(revoked int64) bool {
-		since, until := o.outageAt(revoked)
-		stopped := since < revoked && (since < restored || until-since > int64(minOutage))
+		since, _ := o.outageAt(revoked)
 		lastUsed := min(since, o.Changed.Time) // A change after the outage must not hide the revocation.
-		return stopped && lastUsed <= restored+int64(maxOverlap)
+		return o.wasStoppedAt(revoked, copied) && lastUsed <= copied+int64(maxOverlap)
 	}
 	return missed(h.Revoked) || slices.ContainsFunc(h.FirstRevoked, missed)
+}
+
+// copyTime returns the wall time at which the writer of a head was restored or recovered from this cluster, or 0.
+func (o ownHistory) copyTime(h head) int64 {
+	if h.cluster == o.system.GetClusterId()+backup.GuestSuffix {
+		return meta.LifeWallTime(h.Life)
+	}
+	return h.Restored[o.system.GetClusterId()]
+}
+
+// wasStoppedAt reports whether a change of a copy falls into an outage that was long, or that began before the copy was made.
+func (o ownHistory) wasStoppedAt(changed, copied int64) bool {
+	since, until := o.outageAt(changed)
+	return changed > max(since, copied) && (since < copied || until-since > int64(minOutage))
 }
 
 // outageAt returns the period without a leader around a wall time. If there was a leader, since is not before that time.

@@ -35,6 +35,23 @@ func TestOnlyARevocationDuringAnOutageShowsACanceledRestore(t *testing.T) {
 	}
 }
 
+func TestOnlyAnUnacceptedRevocationDuringTheOutagePauses(t *testing.T) {
+	const hour = int64(time.Hour)
+	own := ownHistory{system: &metav1.System{ClusterId: "own", Incarnation: 1}}
+	own.Timelines = []succession.Timeline{{Previous: 3 * hour, Moment: succession.Moment{Time: 5 * hour}}}
+	own.Last.Time = 6 * hour
+	h := head{cluster: "copy", Incarnation: 2, Revoked: 2 * hour, Restored: map[string]int64{"own": hour}}
+	h.Changed.Time = 4 * hour
+	if own.missedRevocationOf(h) {
+		t.Error("a push to a staging copy pauses the cluster")
+	}
+	h.Revoked = 4 * hour
+	own.system.CopyRevocations = []*metav1.CopyRevocation{{ClusterId: "copy", WallTime: h.Revoked, Accepted: true}}
+	if own.missedRevocationOf(h) {
+		t.Error("an accepted revocation pauses the cluster")
+	}
+}
+
 func TestAnOldStagingCopyShowsNoCanceledRestore(t *testing.T) {
 	const day = int64(24 * time.Hour)
 	for name, c := range map[string]struct {
@@ -51,6 +68,10 @@ func TestAnOldStagingCopyShowsNoCanceledRestore(t *testing.T) {
 		h := head{Incarnation: 2, Revoked: 60 * day, Restored: map[string]int64{"own": 10 * day}}
 		if got := own.missedRevocationOf(h); got != c.want {
 			t.Errorf("%s: got %v", name, got)
+		}
+		h.cluster, h.Drill = "copy", true
+		if len(own.copyRevocations([]head{h})) != 1 {
+			t.Errorf("%s: the revocation of an old drill during the outage is not reported", name)
 		}
 	}
 }

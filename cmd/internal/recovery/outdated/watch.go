@@ -49,7 +49,8 @@ func (g *Guard) Run(ctx context.Context) error {
 			if p := g.publisherOf(l); p.areCopiesDue() && p.readingCopies.CompareAndSwap(false, true) {
 				workers.Go(func() {
 					defer p.readingCopies.Store(false)
-					p.updateCopies(ctx, l)
+					p.updateCopies(ctx, l, readTimeout)
+					_ = g.recordCopyRevocations(ctx) // The heads still show the problem, and the next reading retries.
 				})
 			}
 		}
@@ -100,7 +101,7 @@ func (s *state) nodeProblem() error {
 func (g *Guard) Lead(ctx context.Context) error {
 	g.leads.Store(true)
 	defer g.leads.Store(false)
-	health.Watch(ctx, g.problem)
+	health.Watch(ctx, func(ctx context.Context) error { return errors.Join(g.problem(ctx), g.copyProblem(ctx)) })
 	health.Schedule(ctx, time.Time{}, time.Time{})
 	var workers sync.WaitGroup
 	for g.await(ctx, (*state).isAttempted) && ctx.Err() == nil {

@@ -16,7 +16,7 @@ const (
 	newerReplica Cause = "its replica is newer than its state"
 	Replaced     Cause = "a restored cluster has taken over: push to that cluster"
 	FailedOver   Cause = "its standby site has taken over: push to that site"
-	Canceled     Cause = "a cluster that was restored in its place has revoked access"
+	Canceled     Cause = "a cluster that was restored or recovered in its place has revoked access"
 )
 
 // IsTakeover reports whether the cluster must take its store back before it can resume.
@@ -57,8 +57,9 @@ func (c Cause) Advice(clusterID string) string {
 	case Replaced:
 		return "if the restored cluster was only a drill, stop it and see `pontoon cluster resume --dry-run`. Otherwise " + retire
 	case Canceled:
-		return "to keep the restored cluster, stop these nodes. To cancel the restore, stop that cluster, " +
-			"repeat its revocations with commands on one of these nodes, and run `pontoon cluster resume --discard-newer`"
+		return "to keep the other cluster, stop these nodes. To cancel the restore or recovery, find the revocations " +
+			"in that cluster's audit log, stop it, repeat them with commands on one of these nodes, " +
+			"and run `pontoon cluster resume --discard-newer`"
 	case NewerBackups:
 		return putBack + stop + restore + resume
 	case newerReplica:

@@ -1001,7 +1001,7 @@ type VerifyMirrorResponse struct {
 	// The number of events that were pending at that log index.
 	EventsBehind int64 `protobuf:"varint,6,opt,name=events_behind,json=eventsBehind,proto3" json:"events_behind,omitempty"`
 	Done         bool  `protobuf:"varint,7,opt,name=done,proto3" json:"done,omitempty"`
-	// The number of images that were pushed only by digest, and that the target lacks because they are not pinned. It is absent if such
+	// The number of untagged images that may be in use, and that the target lacks because they are not pinned. It is absent if such
 	// images were not checked: for a pull rule, a rule with tags, or with tags_only.
 	Untagged      *int64 `protobuf:"varint,8,opt,name=untagged,proto3,oneof" json:"untagged,omitempty"`
 	unknownFields protoimpl.UnknownFields

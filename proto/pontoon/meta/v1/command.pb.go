@@ -137,6 +137,7 @@ type Command struct {
 	//	*Command_TrimEvents
 	//	*Command_RaiseVersion
 	//	*Command_RaiseIncarnation
+	//	*Command_RecordCopyRevocations
 	//	*Command_RequestCycle
 	//	*Command_BeginCycle
 	//	*Command_AdvanceCycle
@@ -627,6 +628,15 @@ func (x *Command) GetRaiseIncarnation() *RaiseIncarnation {
 	if x != nil {
 		if x, ok := x.Kind.(*Command_RaiseIncarnation); ok {
 			return x.RaiseIncarnation
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetRecordCopyRevocations() *RecordCopyRevocations {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_RecordCopyRevocations); ok {
+			return x.RecordCopyRevocations
 		}
 	}
 	return nil
@@ -1802,6 +1812,10 @@ type Command_RaiseIncarnation struct {
 	RaiseIncarnation *RaiseIncarnation `protobuf:"bytes,61,opt,name=raise_incarnation,json=raiseIncarnation,proto3,oneof"`
 }
 
+type Command_RecordCopyRevocations struct {
+	RecordCopyRevocations *RecordCopyRevocations `protobuf:"bytes,62,opt,name=record_copy_revocations,json=recordCopyRevocations,proto3,oneof"` // since version 12
+}
+
 type Command_RequestCycle struct {
 	// Since version 3.
 	RequestCycle *RequestCycle `protobuf:"bytes,70,opt,name=request_cycle,json=requestCycle,proto3,oneof"`
@@ -2338,6 +2352,8 @@ func (*Command_TrimEvents) isCommand_Kind() {}
 func (*Command_RaiseVersion) isCommand_Kind() {}
 
 func (*Command_RaiseIncarnation) isCommand_Kind() {}
+
+func (*Command_RecordCopyRevocations) isCommand_Kind() {}
 
 func (*Command_RequestCycle) isCommand_Kind() {}
 
@@ -3826,6 +3842,51 @@ func (x *RaiseIncarnation) GetLife() string {
 	return ""
 }
 
+// RecordCopyRevocations adds revocations to System.copy_revocations. It ignores those that are already recorded.
+type RecordCopyRevocations struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Revocations   []*CopyRevocation      `protobuf:"bytes,1,rep,name=revocations,proto3" json:"revocations,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RecordCopyRevocations) Reset() {
+	*x = RecordCopyRevocations{}
+	mi := &file_pontoon_meta_v1_command_proto_msgTypes[19]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RecordCopyRevocations) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RecordCopyRevocations) ProtoMessage() {}
+
+func (x *RecordCopyRevocations) ProtoReflect() protoreflect.Message {
+	mi := &file_pontoon_meta_v1_command_proto_msgTypes[19]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RecordCopyRevocations.ProtoReflect.Descriptor instead.
+func (*RecordCopyRevocations) Descriptor() ([]byte, []int) {
+	return file_pontoon_meta_v1_command_proto_rawDescGZIP(), []int{19}
+}
+
+func (x *RecordCopyRevocations) GetRevocations() []*CopyRevocation {
+	if x != nil {
+		return x.Revocations
+	}
+	return nil
+}
+
 type PutNode struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Node          *Node                  `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
@@ -3835,7 +3896,7 @@ type PutNode struct {
 
 func (x *PutNode) Reset() {
 	*x = PutNode{}
-	mi := &file_pontoon_meta_v1_command_proto_msgTypes[19]
+	mi := &file_pontoon_meta_v1_command_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3847,7 +3908,7 @@ func (x *PutNode) String() string {
 func (*PutNode) ProtoMessage() {}
 
 func (x *PutNode) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_command_proto_msgTypes[19]
+	mi := &file_pontoon_meta_v1_command_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3860,7 +3921,7 @@ func (x *PutNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutNode.ProtoReflect.Descriptor instead.
 func (*PutNode) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_command_proto_rawDescGZIP(), []int{19}
+	return file_pontoon_meta_v1_command_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *PutNode) GetNode() *Node {
@@ -3879,7 +3940,7 @@ type RemoveNode struct {
 
 func (x *RemoveNode) Reset() {
 	*x = RemoveNode{}
-	mi := &file_pontoon_meta_v1_command_proto_msgTypes[20]
+	mi := &file_pontoon_meta_v1_command_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3891,7 +3952,7 @@ func (x *RemoveNode) String() string {
 func (*RemoveNode) ProtoMessage() {}
 
 func (x *RemoveNode) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_command_proto_msgTypes[20]
+	mi := &file_pontoon_meta_v1_command_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3904,7 +3965,7 @@ func (x *RemoveNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveNode.ProtoReflect.Descriptor instead.
 func (*RemoveNode) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_command_proto_rawDescGZIP(), []int{20}
+	return file_pontoon_meta_v1_command_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *RemoveNode) GetId() string {
@@ -3930,7 +3991,7 @@ type OpenUpload struct {
 
 func (x *OpenUpload) Reset() {
 	*x = OpenUpload{}
-	mi := &file_pontoon_meta_v1_command_proto_msgTypes[21]
+	mi := &file_pontoon_meta_v1_command_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3942,7 +4003,7 @@ func (x *OpenUpload) String() string {
 func (*OpenUpload) ProtoMessage() {}
 
 func (x *OpenUpload) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_command_proto_msgTypes[21]
+	mi := &file_pontoon_meta_v1_command_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3955,7 +4016,7 @@ func (x *OpenUpload) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenUpload.ProtoReflect.Descriptor instead.
 func (*OpenUpload) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_command_proto_rawDescGZIP(), []int{21}
+	return file_pontoon_meta_v1_command_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *OpenUpload) GetRepository() string {
@@ -4003,7 +4064,7 @@ type TakeUpload struct {
 
 func (x *TakeUpload) Reset() {
 	*x = TakeUpload{}
-	mi := &file_pontoon_meta_v1_command_proto_msgTypes[22]
+	mi := &file_pontoon_meta_v1_command_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4015,7 +4076,7 @@ func (x *TakeUpload) String() string {
 func (*TakeUpload) ProtoMessage() {}
 
 func (x *TakeUpload) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_command_proto_msgTypes[22]
+	mi := &file_pontoon_meta_v1_command_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4028,7 +4089,7 @@ func (x *TakeUpload) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TakeUpload.ProtoReflect.Descriptor instead.
 func (*TakeUpload) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_command_proto_rawDescGZIP(), []int{22}
+	return file_pontoon_meta_v1_command_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *TakeUpload) GetId() string {
@@ -4110,7 +4171,7 @@ type SaveUpload struct {
 
 func (x *SaveUpload) Reset() {
 	*x = SaveUpload{}
-	mi := &file_pontoon_meta_v1_command_proto_msgTypes[23]
+	mi := &file_pontoon_meta_v1_command_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4122,7 +4183,7 @@ func (x *SaveUpload) String() string {
 func (*SaveUpload) ProtoMessage() {}
 
 func (x *SaveUpload) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_command_proto_msgTypes[23]
+	mi := &file_pontoon_meta_v1_command_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4135,7 +4196,7 @@ func (x *SaveUpload) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SaveUpload.ProtoReflect.Descriptor instead.
 func (*SaveUpload) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_command_proto_rawDescGZIP(), []int{23}
+	return file_pontoon_meta_v1_command_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *SaveUpload) GetId() string {
@@ -4274,7 +4335,7 @@ type CommitUpload struct {
 
 func (x *CommitUpload) Reset() {
 	*x = CommitUpload{}
-	mi := &file_pontoon_meta_v1_command_proto_msgTypes[24]
+	mi := &file_pontoon_meta_v1_command_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4286,7 +4347,7 @@ func (x *CommitUpload) String() string {
 func (*CommitUpload) ProtoMessage() {}
 
 func (x *CommitUpload) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_command_proto_msgTypes[24]
+	mi := &file_pontoon_meta_v1_command_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4299,7 +4360,7 @@ func (x *CommitUpload) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommitUpload.ProtoReflect.Descriptor instead.
 func (*CommitUpload) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_command_proto_rawDescGZIP(), []int{24}
+	return file_pontoon_meta_v1_command_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *CommitUpload) GetId() string {
@@ -4387,7 +4448,7 @@ type DeferredOpen struct {
 
 func (x *DeferredOpen) Reset() {
 	*x = DeferredOpen{}
-	mi := &file_pontoon_meta_v1_command_proto_msgTypes[25]
+	mi := &file_pontoon_meta_v1_command_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4399,7 +4460,7 @@ func (x *DeferredOpen) String() string {
 func (*DeferredOpen) ProtoMessage() {}
 
 func (x *DeferredOpen) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_command_proto_msgTypes[25]
+	mi := &file_pontoon_meta_v1_command_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4412,7 +4473,7 @@ func (x *DeferredOpen) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeferredOpen.ProtoReflect.Descriptor instead.
 func (*DeferredOpen) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_command_proto_rawDescGZIP(), []int{25}
+	return file_pontoon_meta_v1_command_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *DeferredOpen) GetStore() string {
@@ -4446,7 +4507,7 @@ type CancelUpload struct {
 
 func (x *CancelUpload) Reset() {
 	*x = CancelUpload{}
-	mi := &file_pontoon_meta_v1_command_proto_msgTypes[26]
+	mi := &file_pontoon_meta_v1_command_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4458,7 +4519,7 @@ func (x *CancelUpload) String() string {
 func (*CancelUpload) ProtoMessage() {}
 
 func (x *CancelUpload) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_command_proto_msgTypes[26]
+	mi := &file_pontoon_meta_v1_command_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4471,7 +4532,7 @@ func (x *CancelUpload) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelUpload.ProtoReflect.Descriptor instead.
 func (*CancelUpload) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_command_proto_rawDescGZIP(), []int{26}
+	return file_pontoon_meta_v1_command_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *CancelUpload) GetId() string {
@@ -4498,7 +4559,7 @@ type ExpireUploads struct {
 
 func (x *ExpireUploads) Reset() {
 	*x = ExpireUploads{}
-	mi := &file_pontoon_meta_v1_command_proto_msgTypes[27]
+	mi := &file_pontoon_meta_v1_command_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4510,7 +4571,7 @@ func (x *ExpireUploads) String() string {
 func (*ExpireUploads) ProtoMessage() {}
 
 func (x *ExpireUploads) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_command_proto_msgTypes[27]
+	mi := &file_pontoon_meta_v1_command_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4523,7 +4584,7 @@ func (x *ExpireUploads) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExpireUploads.ProtoReflect.Descriptor instead.
 func (*ExpireUploads) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_command_proto_rawDescGZIP(), []int{27}
+	return file_pontoon_meta_v1_command_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *ExpireUploads) GetIds() []string {
@@ -4545,7 +4606,7 @@ type MountBlob struct {
 
 func (x *MountBlob) Reset() {
 	*x = MountBlob{}
-	mi := &file_pontoon_meta_v1_command_proto_msgTypes[28]
+	mi := &file_pontoon_meta_v1_command_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4557,7 +4618,7 @@ func (x *MountBlob) String() string {
 func (*MountBlob) ProtoMessage() {}
 
 func (x *MountBlob) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_command_proto_msgTypes[28]
+	mi := &file_pontoon_meta_v1_command_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4570,7 +4631,7 @@ func (x *MountBlob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MountBlob.ProtoReflect.Descriptor instead.
 func (*MountBlob) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_command_proto_rawDescGZIP(), []int{28}
+	return file_pontoon_meta_v1_command_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *MountBlob) GetRepository() string {
@@ -4609,7 +4670,7 @@ type ConfirmContent struct {
 
 func (x *ConfirmContent) Reset() {
 	*x = ConfirmContent{}
-	mi := &file_pontoon_meta_v1_command_proto_msgTypes[29]
+	mi := &file_pontoon_meta_v1_command_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4621,7 +4682,7 @@ func (x *ConfirmContent) String() string {
 func (*ConfirmContent) ProtoMessage() {}
 
 func (x *ConfirmContent) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_command_proto_msgTypes[29]
+	mi := &file_pontoon_meta_v1_command_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4634,7 +4695,7 @@ func (x *ConfirmContent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfirmContent.ProtoReflect.Descriptor instead.
 func (*ConfirmContent) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_command_proto_rawDescGZIP(), []int{29}
+	return file_pontoon_meta_v1_command_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *ConfirmContent) GetRepository() string {
@@ -4676,7 +4737,7 @@ type DeleteBlob struct {
 
 func (x *DeleteBlob) Reset() {
 	*x = DeleteBlob{}
-	mi := &file_pontoon_meta_v1_command_proto_msgTypes[30]
+	mi := &file_pontoon_meta_v1_command_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4688,7 +4749,7 @@ func (x *DeleteBlob) String() string {
 func (*DeleteBlob) ProtoMessage() {}
 
 func (x *DeleteBlob) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_command_proto_msgTypes[30]
+	mi := &file_pontoon_meta_v1_command_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4701,7 +4762,7 @@ func (x *DeleteBlob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteBlob.ProtoReflect.Descriptor instead.
 func (*DeleteBlob) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_command_proto_rawDescGZIP(), []int{30}
+	return file_pontoon_meta_v1_command_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *DeleteBlob) GetRepository() string {
@@ -4731,7 +4792,7 @@ type MarkLost struct {
 
 func (x *MarkLost) Reset() {
 	*x = MarkLost{}
-	mi := &file_pontoon_meta_v1_command_proto_msgTypes[31]
+	mi := &file_pontoon_meta_v1_command_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4743,7 +4804,7 @@ func (x *MarkLost) String() string {
 func (*MarkLost) ProtoMessage() {}
 
 func (x *MarkLost) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_command_proto_msgTypes[31]
+	mi := &file_pontoon_meta_v1_command_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4756,7 +4817,7 @@ func (x *MarkLost) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MarkLost.ProtoReflect.Descriptor instead.
 func (*MarkLost) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_command_proto_rawDescGZIP(), []int{31}
+	return file_pontoon_meta_v1_command_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *MarkLost) GetDigest() []byte {
@@ -4815,7 +4876,7 @@ type PutManifest struct {
 
 func (x *PutManifest) Reset() {
 	*x = PutManifest{}
-	mi := &file_pontoon_meta_v1_command_proto_msgTypes[32]
+	mi := &file_pontoon_meta_v1_command_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4827,7 +4888,7 @@ func (x *PutManifest) String() string {
 func (*PutManifest) ProtoMessage() {}
 
 func (x *PutManifest) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_command_proto_msgTypes[32]
+	mi := &file_pontoon_meta_v1_command_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4840,7 +4901,7 @@ func (x *PutManifest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutManifest.ProtoReflect.Descriptor instead.
 func (*PutManifest) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_command_proto_rawDescGZIP(), []int{32}
+	return file_pontoon_meta_v1_command_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *PutManifest) GetRepository() string {
@@ -4968,7 +5029,7 @@ type TagCondition struct {
 
 func (x *TagCondition) Reset() {
 	*x = TagCondition{}
-	mi := &file_pontoon_meta_v1_command_proto_msgTypes[33]
+	mi := &file_pontoon_meta_v1_command_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4980,7 +5041,7 @@ func (x *TagCondition) String() string {
 func (*TagCondition) ProtoMessage() {}
 
 func (x *TagCondition) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_command_proto_msgTypes[33]
+	mi := &file_pontoon_meta_v1_command_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4993,7 +5054,7 @@ func (x *TagCondition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TagCondition.ProtoReflect.Descriptor instead.
 func (*TagCondition) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_command_proto_rawDescGZIP(), []int{33}
+	return file_pontoon_meta_v1_command_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *TagCondition) GetAbsent() bool {
@@ -5029,7 +5090,7 @@ type DeleteManifest struct {
 
 func (x *DeleteManifest) Reset() {
 	*x = DeleteManifest{}
-	mi := &file_pontoon_meta_v1_command_proto_msgTypes[34]
+	mi := &file_pontoon_meta_v1_command_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5041,7 +5102,7 @@ func (x *DeleteManifest) String() string {
 func (*DeleteManifest) ProtoMessage() {}
 
 func (x *DeleteManifest) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_command_proto_msgTypes[34]
+	mi := &file_pontoon_meta_v1_command_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5054,7 +5115,7 @@ func (x *DeleteManifest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteManifest.ProtoReflect.Descriptor instead.
 func (*DeleteManifest) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_command_proto_rawDescGZIP(), []int{34}
+	return file_pontoon_meta_v1_command_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *DeleteManifest) GetRepository() string {
@@ -5108,7 +5169,7 @@ type DeleteTag struct {
 
 func (x *DeleteTag) Reset() {
 	*x = DeleteTag{}
-	mi := &file_pontoon_meta_v1_command_proto_msgTypes[35]
+	mi := &file_pontoon_meta_v1_command_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5120,7 +5181,7 @@ func (x *DeleteTag) String() string {
 func (*DeleteTag) ProtoMessage() {}
 
 func (x *DeleteTag) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_command_proto_msgTypes[35]
+	mi := &file_pontoon_meta_v1_command_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5133,7 +5194,7 @@ func (x *DeleteTag) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteTag.ProtoReflect.Descriptor instead.
 func (*DeleteTag) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_command_proto_rawDescGZIP(), []int{35}
+	return file_pontoon_meta_v1_command_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *DeleteTag) GetRepository() string {
@@ -5191,7 +5252,7 @@ type DeleteRepository struct {
 
 func (x *DeleteRepository) Reset() {
 	*x = DeleteRepository{}
-	mi := &file_pontoon_meta_v1_command_proto_msgTypes[36]
+	mi := &file_pontoon_meta_v1_command_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5203,7 +5264,7 @@ func (x *DeleteRepository) String() string {
 func (*DeleteRepository) ProtoMessage() {}
 
 func (x *DeleteRepository) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_command_proto_msgTypes[36]
+	mi := &file_pontoon_meta_v1_command_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5216,7 +5277,7 @@ func (x *DeleteRepository) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteRepository.ProtoReflect.Descriptor instead.
 func (*DeleteRepository) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_command_proto_rawDescGZIP(), []int{36}
+	return file_pontoon_meta_v1_command_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *DeleteRepository) GetRepository() string {
@@ -5266,7 +5327,7 @@ type AddPulls struct {
 
 func (x *AddPulls) Reset() {
 	*x = AddPulls{}
-	mi := &file_pontoon_meta_v1_command_proto_msgTypes[37]
+	mi := &file_pontoon_meta_v1_command_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5278,7 +5339,7 @@ func (x *AddPulls) String() string {
 func (*AddPulls) ProtoMessage() {}
 
 func (x *AddPulls) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_command_proto_msgTypes[37]
+	mi := &file_pontoon_meta_v1_command_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5291,7 +5352,7 @@ func (x *AddPulls) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddPulls.ProtoReflect.Descriptor instead.
 func (*AddPulls) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_command_proto_rawDescGZIP(), []int{37}
+	return file_pontoon_meta_v1_command_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *AddPulls) GetPulls() []*PullCount {
@@ -5319,7 +5380,7 @@ type PullCount struct {
 
 func (x *PullCount) Reset() {
 	*x = PullCount{}
-	mi := &file_pontoon_meta_v1_command_proto_msgTypes[38]
+	mi := &file_pontoon_meta_v1_command_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5331,7 +5392,7 @@ func (x *PullCount) String() string {
 func (*PullCount) ProtoMessage() {}
 
 func (x *PullCount) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_command_proto_msgTypes[38]
+	mi := &file_pontoon_meta_v1_command_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5344,7 +5405,7 @@ func (x *PullCount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PullCount.ProtoReflect.Descriptor instead.
 func (*PullCount) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_command_proto_rawDescGZIP(), []int{38}
+	return file_pontoon_meta_v1_command_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *PullCount) GetRepository() string {
@@ -5380,7 +5441,7 @@ type AcquireLock struct {
 
 func (x *AcquireLock) Reset() {
 	*x = AcquireLock{}
-	mi := &file_pontoon_meta_v1_command_proto_msgTypes[39]
+	mi := &file_pontoon_meta_v1_command_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5392,7 +5453,7 @@ func (x *AcquireLock) String() string {
 func (*AcquireLock) ProtoMessage() {}
 
 func (x *AcquireLock) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_command_proto_msgTypes[39]
+	mi := &file_pontoon_meta_v1_command_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5405,7 +5466,7 @@ func (x *AcquireLock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcquireLock.ProtoReflect.Descriptor instead.
 func (*AcquireLock) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_command_proto_rawDescGZIP(), []int{39}
+	return file_pontoon_meta_v1_command_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *AcquireLock) GetName() string {
@@ -5440,7 +5501,7 @@ type RenewLock struct {
 
 func (x *RenewLock) Reset() {
 	*x = RenewLock{}
-	mi := &file_pontoon_meta_v1_command_proto_msgTypes[40]
+	mi := &file_pontoon_meta_v1_command_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5452,7 +5513,7 @@ func (x *RenewLock) String() string {
 func (*RenewLock) ProtoMessage() {}
 
 func (x *RenewLock) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_command_proto_msgTypes[40]
+	mi := &file_pontoon_meta_v1_command_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5465,7 +5526,7 @@ func (x *RenewLock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewLock.ProtoReflect.Descriptor instead.
 func (*RenewLock) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_command_proto_rawDescGZIP(), []int{40}
+	return file_pontoon_meta_v1_command_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *RenewLock) GetName() string {
@@ -5501,7 +5562,7 @@ type ReleaseLock struct {
 
 func (x *ReleaseLock) Reset() {
 	*x = ReleaseLock{}
-	mi := &file_pontoon_meta_v1_command_proto_msgTypes[41]
+	mi := &file_pontoon_meta_v1_command_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5513,7 +5574,7 @@ func (x *ReleaseLock) String() string {
 func (*ReleaseLock) ProtoMessage() {}
 
 func (x *ReleaseLock) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_command_proto_msgTypes[41]
+	mi := &file_pontoon_meta_v1_command_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5526,7 +5587,7 @@ func (x *ReleaseLock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseLock.ProtoReflect.Descriptor instead.
 func (*ReleaseLock) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_command_proto_rawDescGZIP(), []int{41}
+	return file_pontoon_meta_v1_command_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *ReleaseLock) GetName() string {
@@ -5560,7 +5621,7 @@ type ExpireLocks struct {
 
 func (x *ExpireLocks) Reset() {
 	*x = ExpireLocks{}
-	mi := &file_pontoon_meta_v1_command_proto_msgTypes[42]
+	mi := &file_pontoon_meta_v1_command_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5572,7 +5633,7 @@ func (x *ExpireLocks) String() string {
 func (*ExpireLocks) ProtoMessage() {}
 
 func (x *ExpireLocks) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_command_proto_msgTypes[42]
+	mi := &file_pontoon_meta_v1_command_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5585,7 +5646,7 @@ func (x *ExpireLocks) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExpireLocks.ProtoReflect.Descriptor instead.
 func (*ExpireLocks) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_command_proto_rawDescGZIP(), []int{42}
+	return file_pontoon_meta_v1_command_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *ExpireLocks) GetNames() []string {
@@ -5606,7 +5667,7 @@ type TrimEvents struct {
 
 func (x *TrimEvents) Reset() {
 	*x = TrimEvents{}
-	mi := &file_pontoon_meta_v1_command_proto_msgTypes[43]
+	mi := &file_pontoon_meta_v1_command_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5618,7 +5679,7 @@ func (x *TrimEvents) String() string {
 func (*TrimEvents) ProtoMessage() {}
 
 func (x *TrimEvents) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_command_proto_msgTypes[43]
+	mi := &file_pontoon_meta_v1_command_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5631,7 +5692,7 @@ func (x *TrimEvents) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrimEvents.ProtoReflect.Descriptor instead.
 func (*TrimEvents) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_command_proto_rawDescGZIP(), []int{43}
+	return file_pontoon_meta_v1_command_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *TrimEvents) GetBefore() uint64 {
@@ -5663,7 +5724,7 @@ type RequestCycle struct {
 
 func (x *RequestCycle) Reset() {
 	*x = RequestCycle{}
-	mi := &file_pontoon_meta_v1_command_proto_msgTypes[44]
+	mi := &file_pontoon_meta_v1_command_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5675,7 +5736,7 @@ func (x *RequestCycle) String() string {
 func (*RequestCycle) ProtoMessage() {}
 
 func (x *RequestCycle) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_command_proto_msgTypes[44]
+	mi := &file_pontoon_meta_v1_command_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5688,7 +5749,7 @@ func (x *RequestCycle) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequestCycle.ProtoReflect.Descriptor instead.
 func (*RequestCycle) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_command_proto_rawDescGZIP(), []int{44}
+	return file_pontoon_meta_v1_command_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *RequestCycle) GetForgetEpochs() []string {
@@ -5719,7 +5780,7 @@ type BeginCycle struct {
 
 func (x *BeginCycle) Reset() {
 	*x = BeginCycle{}
-	mi := &file_pontoon_meta_v1_command_proto_msgTypes[45]
+	mi := &file_pontoon_meta_v1_command_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5731,7 +5792,7 @@ func (x *BeginCycle) String() string {
 func (*BeginCycle) ProtoMessage() {}
 
 func (x *BeginCycle) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_command_proto_msgTypes[45]
+	mi := &file_pontoon_meta_v1_command_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5744,7 +5805,7 @@ func (x *BeginCycle) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginCycle.ProtoReflect.Descriptor instead.
 func (*BeginCycle) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_command_proto_rawDescGZIP(), []int{45}
+	return file_pontoon_meta_v1_command_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *BeginCycle) GetTrigger() CycleTrigger {
@@ -5787,7 +5848,7 @@ type AdvanceCycle struct {
 
 func (x *AdvanceCycle) Reset() {
 	*x = AdvanceCycle{}
-	mi := &file_pontoon_meta_v1_command_proto_msgTypes[46]
+	mi := &file_pontoon_meta_v1_command_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5799,7 +5860,7 @@ func (x *AdvanceCycle) String() string {
 func (*AdvanceCycle) ProtoMessage() {}
 
 func (x *AdvanceCycle) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_command_proto_msgTypes[46]
+	mi := &file_pontoon_meta_v1_command_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5812,7 +5873,7 @@ func (x *AdvanceCycle) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdvanceCycle.ProtoReflect.Descriptor instead.
 func (*AdvanceCycle) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_command_proto_rawDescGZIP(), []int{46}
+	return file_pontoon_meta_v1_command_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *AdvanceCycle) GetCycle() uint64 {
@@ -5883,7 +5944,7 @@ type CondemnBlobs struct {
 
 func (x *CondemnBlobs) Reset() {
 	*x = CondemnBlobs{}
-	mi := &file_pontoon_meta_v1_command_proto_msgTypes[47]
+	mi := &file_pontoon_meta_v1_command_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5895,7 +5956,7 @@ func (x *CondemnBlobs) String() string {
 func (*CondemnBlobs) ProtoMessage() {}
 
 func (x *CondemnBlobs) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_command_proto_msgTypes[47]
+	mi := &file_pontoon_meta_v1_command_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5908,7 +5969,7 @@ func (x *CondemnBlobs) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CondemnBlobs.ProtoReflect.Descriptor instead.
 func (*CondemnBlobs) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_command_proto_rawDescGZIP(), []int{47}
+	return file_pontoon_meta_v1_command_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *CondemnBlobs) GetCycle() uint64 {
@@ -5940,7 +6001,7 @@ type DeleteUntagged struct {
 
 func (x *DeleteUntagged) Reset() {
 	*x = DeleteUntagged{}
-	mi := &file_pontoon_meta_v1_command_proto_msgTypes[48]
+	mi := &file_pontoon_meta_v1_command_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5952,7 +6013,7 @@ func (x *DeleteUntagged) String() string {
 func (*DeleteUntagged) ProtoMessage() {}
 
 func (x *DeleteUntagged) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_command_proto_msgTypes[48]
+	mi := &file_pontoon_meta_v1_command_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5965,7 +6026,7 @@ func (x *DeleteUntagged) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteUntagged.ProtoReflect.Descriptor instead.
 func (*DeleteUntagged) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_command_proto_rawDescGZIP(), []int{48}
+	return file_pontoon_meta_v1_command_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *DeleteUntagged) GetCycle() uint64 {
@@ -6003,7 +6064,7 @@ type ForgetKeys struct {
 
 func (x *ForgetKeys) Reset() {
 	*x = ForgetKeys{}
-	mi := &file_pontoon_meta_v1_command_proto_msgTypes[49]
+	mi := &file_pontoon_meta_v1_command_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6015,7 +6076,7 @@ func (x *ForgetKeys) String() string {
 func (*ForgetKeys) ProtoMessage() {}
 
 func (x *ForgetKeys) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_command_proto_msgTypes[49]
+	mi := &file_pontoon_meta_v1_command_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6028,7 +6089,7 @@ func (x *ForgetKeys) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForgetKeys.ProtoReflect.Descriptor instead.
 func (*ForgetKeys) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_command_proto_rawDescGZIP(), []int{49}
+	return file_pontoon_meta_v1_command_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *ForgetKeys) GetStore() string {
@@ -6068,7 +6129,7 @@ type OpenBackup struct {
 
 func (x *OpenBackup) Reset() {
 	*x = OpenBackup{}
-	mi := &file_pontoon_meta_v1_command_proto_msgTypes[50]
+	mi := &file_pontoon_meta_v1_command_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6080,7 +6141,7 @@ func (x *OpenBackup) String() string {
 func (*OpenBackup) ProtoMessage() {}
 
 func (x *OpenBackup) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_command_proto_msgTypes[50]
+	mi := &file_pontoon_meta_v1_command_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6093,7 +6154,7 @@ func (x *OpenBackup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenBackup.ProtoReflect.Descriptor instead.
 func (*OpenBackup) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_command_proto_rawDescGZIP(), []int{50}
+	return file_pontoon_meta_v1_command_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *OpenBackup) GetId() string {
@@ -6138,7 +6199,7 @@ type CompleteBackup struct {
 
 func (x *CompleteBackup) Reset() {
 	*x = CompleteBackup{}
-	mi := &file_pontoon_meta_v1_command_proto_msgTypes[51]
+	mi := &file_pontoon_meta_v1_command_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6150,7 +6211,7 @@ func (x *CompleteBackup) String() string {
 func (*CompleteBackup) ProtoMessage() {}
 
 func (x *CompleteBackup) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_command_proto_msgTypes[51]
+	mi := &file_pontoon_meta_v1_command_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6163,7 +6224,7 @@ func (x *CompleteBackup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CompleteBackup.ProtoReflect.Descriptor instead.
 func (*CompleteBackup) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_command_proto_rawDescGZIP(), []int{51}
+	return file_pontoon_meta_v1_command_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *CompleteBackup) GetId() string {
@@ -6234,7 +6295,7 @@ type RetireBackup struct {
 
 func (x *RetireBackup) Reset() {
 	*x = RetireBackup{}
-	mi := &file_pontoon_meta_v1_command_proto_msgTypes[52]
+	mi := &file_pontoon_meta_v1_command_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6246,7 +6307,7 @@ func (x *RetireBackup) String() string {
 func (*RetireBackup) ProtoMessage() {}
 
 func (x *RetireBackup) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_command_proto_msgTypes[52]
+	mi := &file_pontoon_meta_v1_command_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6259,7 +6320,7 @@ func (x *RetireBackup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetireBackup.ProtoReflect.Descriptor instead.
 func (*RetireBackup) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_command_proto_rawDescGZIP(), []int{52}
+	return file_pontoon_meta_v1_command_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *RetireBackup) GetId() string {
@@ -6286,7 +6347,7 @@ type ForgetBackup struct {
 
 func (x *ForgetBackup) Reset() {
 	*x = ForgetBackup{}
-	mi := &file_pontoon_meta_v1_command_proto_msgTypes[53]
+	mi := &file_pontoon_meta_v1_command_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6298,7 +6359,7 @@ func (x *ForgetBackup) String() string {
 func (*ForgetBackup) ProtoMessage() {}
 
 func (x *ForgetBackup) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_command_proto_msgTypes[53]
+	mi := &file_pontoon_meta_v1_command_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6311,7 +6372,7 @@ func (x *ForgetBackup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForgetBackup.ProtoReflect.Descriptor instead.
 func (*ForgetBackup) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_command_proto_rawDescGZIP(), []int{53}
+	return file_pontoon_meta_v1_command_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *ForgetBackup) GetId() string {
@@ -6338,7 +6399,7 @@ type LinkManifests struct {
 
 func (x *LinkManifests) Reset() {
 	*x = LinkManifests{}
-	mi := &file_pontoon_meta_v1_command_proto_msgTypes[54]
+	mi := &file_pontoon_meta_v1_command_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6350,7 +6411,7 @@ func (x *LinkManifests) String() string {
 func (*LinkManifests) ProtoMessage() {}
 
 func (x *LinkManifests) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_command_proto_msgTypes[54]
+	mi := &file_pontoon_meta_v1_command_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6363,7 +6424,7 @@ func (x *LinkManifests) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LinkManifests.ProtoReflect.Descriptor instead.
 func (*LinkManifests) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_command_proto_rawDescGZIP(), []int{54}
+	return file_pontoon_meta_v1_command_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *LinkManifests) GetManifests() []*OptionalBlobs {
@@ -6406,7 +6467,7 @@ type OptionalBlobs struct {
 
 func (x *OptionalBlobs) Reset() {
 	*x = OptionalBlobs{}
-	mi := &file_pontoon_meta_v1_command_proto_msgTypes[55]
+	mi := &file_pontoon_meta_v1_command_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6418,7 +6479,7 @@ func (x *OptionalBlobs) String() string {
 func (*OptionalBlobs) ProtoMessage() {}
 
 func (x *OptionalBlobs) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_command_proto_msgTypes[55]
+	mi := &file_pontoon_meta_v1_command_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6431,7 +6492,7 @@ func (x *OptionalBlobs) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OptionalBlobs.ProtoReflect.Descriptor instead.
 func (*OptionalBlobs) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_command_proto_rawDescGZIP(), []int{55}
+	return file_pontoon_meta_v1_command_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *OptionalBlobs) GetRepository() string {
@@ -6471,7 +6532,7 @@ type MoveCursor struct {
 
 func (x *MoveCursor) Reset() {
 	*x = MoveCursor{}
-	mi := &file_pontoon_meta_v1_command_proto_msgTypes[56]
+	mi := &file_pontoon_meta_v1_command_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6483,7 +6544,7 @@ func (x *MoveCursor) String() string {
 func (*MoveCursor) ProtoMessage() {}
 
 func (x *MoveCursor) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_command_proto_msgTypes[56]
+	mi := &file_pontoon_meta_v1_command_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6496,7 +6557,7 @@ func (x *MoveCursor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveCursor.ProtoReflect.Descriptor instead.
 func (*MoveCursor) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_command_proto_rawDescGZIP(), []int{56}
+	return file_pontoon_meta_v1_command_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *MoveCursor) GetName() string {
@@ -6544,7 +6605,7 @@ type KeepAudit struct {
 
 func (x *KeepAudit) Reset() {
 	*x = KeepAudit{}
-	mi := &file_pontoon_meta_v1_command_proto_msgTypes[57]
+	mi := &file_pontoon_meta_v1_command_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6556,7 +6617,7 @@ func (x *KeepAudit) String() string {
 func (*KeepAudit) ProtoMessage() {}
 
 func (x *KeepAudit) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_command_proto_msgTypes[57]
+	mi := &file_pontoon_meta_v1_command_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6569,7 +6630,7 @@ func (x *KeepAudit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeepAudit.ProtoReflect.Descriptor instead.
 func (*KeepAudit) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_command_proto_rawDescGZIP(), []int{57}
+	return file_pontoon_meta_v1_command_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *KeepAudit) GetKeep() int64 {
@@ -6588,7 +6649,7 @@ const file_pontoon_meta_v1_command_proto_rawDesc = "" +
 	"\x06format\x18\x01 \x01(\rR\x06format\x12!\n" +
 	"\fcluster_time\x18\x02 \x01(\x03R\vclusterTime\x12\x1b\n" +
 	"\twall_time\x18\x03 \x01(\x03R\bwallTime\x124\n" +
-	"\bcommands\x18\x04 \x03(\v2\x18.pontoon.meta.v1.CommandR\bcommands\"\x80S\n" +
+	"\bcommands\x18\x04 \x03(\v2\x18.pontoon.meta.v1.CommandR\bcommands\"\xe2S\n" +
 	"\aCommand\x125\n" +
 	"\benvelope\x18\x01 \x01(\v2\x19.pontoon.meta.v1.EnvelopeR\benvelope\x12A\n" +
 	"\finit_cluster\x18\x02 \x01(\v2\x1c.pontoon.meta.v1.InitClusterH\x00R\vinitCluster\x128\n" +
@@ -6638,7 +6699,8 @@ const file_pontoon_meta_v1_command_proto_rawDesc = "" +
 	"\vtrim_events\x182 \x01(\v2\x1b.pontoon.meta.v1.TrimEventsH\x00R\n" +
 	"trimEvents\x12D\n" +
 	"\rraise_version\x18< \x01(\v2\x1d.pontoon.meta.v1.RaiseVersionH\x00R\fraiseVersion\x12P\n" +
-	"\x11raise_incarnation\x18= \x01(\v2!.pontoon.meta.v1.RaiseIncarnationH\x00R\x10raiseIncarnation\x12D\n" +
+	"\x11raise_incarnation\x18= \x01(\v2!.pontoon.meta.v1.RaiseIncarnationH\x00R\x10raiseIncarnation\x12`\n" +
+	"\x17record_copy_revocations\x18> \x01(\v2&.pontoon.meta.v1.RecordCopyRevocationsH\x00R\x15recordCopyRevocations\x12D\n" +
 	"\rrequest_cycle\x18F \x01(\v2\x1d.pontoon.meta.v1.RequestCycleH\x00R\frequestCycle\x12>\n" +
 	"\vbegin_cycle\x18G \x01(\v2\x1b.pontoon.meta.v1.BeginCycleH\x00R\n" +
 	"beginCycle\x12D\n" +
@@ -6880,7 +6942,9 @@ const file_pontoon_meta_v1_command_proto_rawDesc = "" +
 	"\x10RaiseIncarnation\x12 \n" +
 	"\vincarnation\x18\x01 \x01(\x04R\vincarnation\x12\x17\n" +
 	"\anode_id\x18\x02 \x01(\tR\x06nodeId\x12\x12\n" +
-	"\x04life\x18\x03 \x01(\tR\x04life\"4\n" +
+	"\x04life\x18\x03 \x01(\tR\x04life\"Z\n" +
+	"\x15RecordCopyRevocations\x12A\n" +
+	"\vrevocations\x18\x01 \x03(\v2\x1f.pontoon.meta.v1.CopyRevocationR\vrevocations\"4\n" +
 	"\aPutNode\x12)\n" +
 	"\x04node\x18\x01 \x01(\v2\x15.pontoon.meta.v1.NodeR\x04node\"\x1c\n" +
 	"\n" +
@@ -7133,7 +7197,7 @@ func file_pontoon_meta_v1_command_proto_rawDescGZIP() []byte {
 	return file_pontoon_meta_v1_command_proto_rawDescData
 }
 
-var file_pontoon_meta_v1_command_proto_msgTypes = make([]protoimpl.MessageInfo, 58)
+var file_pontoon_meta_v1_command_proto_msgTypes = make([]protoimpl.MessageInfo, 59)
 var file_pontoon_meta_v1_command_proto_goTypes = []any{
 	(*Entry)(nil),                   // 0: pontoon.meta.v1.Entry
 	(*Command)(nil),                 // 1: pontoon.meta.v1.Command
@@ -7154,172 +7218,174 @@ var file_pontoon_meta_v1_command_proto_goTypes = []any{
 	(*RegisterOrigin)(nil),          // 16: pontoon.meta.v1.RegisterOrigin
 	(*RaiseVersion)(nil),            // 17: pontoon.meta.v1.RaiseVersion
 	(*RaiseIncarnation)(nil),        // 18: pontoon.meta.v1.RaiseIncarnation
-	(*PutNode)(nil),                 // 19: pontoon.meta.v1.PutNode
-	(*RemoveNode)(nil),              // 20: pontoon.meta.v1.RemoveNode
-	(*OpenUpload)(nil),              // 21: pontoon.meta.v1.OpenUpload
-	(*TakeUpload)(nil),              // 22: pontoon.meta.v1.TakeUpload
-	(*SaveUpload)(nil),              // 23: pontoon.meta.v1.SaveUpload
-	(*CommitUpload)(nil),            // 24: pontoon.meta.v1.CommitUpload
-	(*DeferredOpen)(nil),            // 25: pontoon.meta.v1.DeferredOpen
-	(*CancelUpload)(nil),            // 26: pontoon.meta.v1.CancelUpload
-	(*ExpireUploads)(nil),           // 27: pontoon.meta.v1.ExpireUploads
-	(*MountBlob)(nil),               // 28: pontoon.meta.v1.MountBlob
-	(*ConfirmContent)(nil),          // 29: pontoon.meta.v1.ConfirmContent
-	(*DeleteBlob)(nil),              // 30: pontoon.meta.v1.DeleteBlob
-	(*MarkLost)(nil),                // 31: pontoon.meta.v1.MarkLost
-	(*PutManifest)(nil),             // 32: pontoon.meta.v1.PutManifest
-	(*TagCondition)(nil),            // 33: pontoon.meta.v1.TagCondition
-	(*DeleteManifest)(nil),          // 34: pontoon.meta.v1.DeleteManifest
-	(*DeleteTag)(nil),               // 35: pontoon.meta.v1.DeleteTag
-	(*DeleteRepository)(nil),        // 36: pontoon.meta.v1.DeleteRepository
-	(*AddPulls)(nil),                // 37: pontoon.meta.v1.AddPulls
-	(*PullCount)(nil),               // 38: pontoon.meta.v1.PullCount
-	(*AcquireLock)(nil),             // 39: pontoon.meta.v1.AcquireLock
-	(*RenewLock)(nil),               // 40: pontoon.meta.v1.RenewLock
-	(*ReleaseLock)(nil),             // 41: pontoon.meta.v1.ReleaseLock
-	(*ExpireLocks)(nil),             // 42: pontoon.meta.v1.ExpireLocks
-	(*TrimEvents)(nil),              // 43: pontoon.meta.v1.TrimEvents
-	(*RequestCycle)(nil),            // 44: pontoon.meta.v1.RequestCycle
-	(*BeginCycle)(nil),              // 45: pontoon.meta.v1.BeginCycle
-	(*AdvanceCycle)(nil),            // 46: pontoon.meta.v1.AdvanceCycle
-	(*CondemnBlobs)(nil),            // 47: pontoon.meta.v1.CondemnBlobs
-	(*DeleteUntagged)(nil),          // 48: pontoon.meta.v1.DeleteUntagged
-	(*ForgetKeys)(nil),              // 49: pontoon.meta.v1.ForgetKeys
-	(*OpenBackup)(nil),              // 50: pontoon.meta.v1.OpenBackup
-	(*CompleteBackup)(nil),          // 51: pontoon.meta.v1.CompleteBackup
-	(*RetireBackup)(nil),            // 52: pontoon.meta.v1.RetireBackup
-	(*ForgetBackup)(nil),            // 53: pontoon.meta.v1.ForgetBackup
-	(*LinkManifests)(nil),           // 54: pontoon.meta.v1.LinkManifests
-	(*OptionalBlobs)(nil),           // 55: pontoon.meta.v1.OptionalBlobs
-	(*MoveCursor)(nil),              // 56: pontoon.meta.v1.MoveCursor
-	(*KeepAudit)(nil),               // 57: pontoon.meta.v1.KeepAudit
-	(*CreateJoinToken)(nil),         // 58: pontoon.meta.v1.CreateJoinToken
-	(*RedeemJoinToken)(nil),         // 59: pontoon.meta.v1.RedeemJoinToken
-	(*RevokeJoinToken)(nil),         // 60: pontoon.meta.v1.RevokeJoinToken
-	(*StartRename)(nil),             // 61: pontoon.meta.v1.StartRename
-	(*ContinueRename)(nil),          // 62: pontoon.meta.v1.ContinueRename
-	(*CancelRename)(nil),            // 63: pontoon.meta.v1.CancelRename
-	(*RemoveAlias)(nil),             // 64: pontoon.meta.v1.RemoveAlias
-	(*ChangeRegionStore)(nil),       // 65: pontoon.meta.v1.ChangeRegionStore
-	(*NoteRegionCopies)(nil),        // 66: pontoon.meta.v1.NoteRegionCopies
-	(*SealBatch)(nil),               // 67: pontoon.meta.v1.SealBatch
-	(*ApplyPolicy)(nil),             // 68: pontoon.meta.v1.ApplyPolicy
-	(*IssueSecret)(nil),             // 69: pontoon.meta.v1.IssueSecret
-	(*RevokeSecret)(nil),            // 70: pontoon.meta.v1.RevokeSecret
-	(*DisableSubject)(nil),          // 71: pontoon.meta.v1.DisableSubject
-	(*NotePassword)(nil),            // 72: pontoon.meta.v1.NotePassword
-	(*NoteUses)(nil),                // 73: pontoon.meta.v1.NoteUses
-	(*RestoreContent)(nil),          // 74: pontoon.meta.v1.RestoreContent
-	(*RestoreRepository)(nil),       // 75: pontoon.meta.v1.RestoreRepository
-	(*EmptyTrash)(nil),              // 76: pontoon.meta.v1.EmptyTrash
-	(*Tidy)(nil),                    // 77: pontoon.meta.v1.Tidy
-	(*SetRetention)(nil),            // 78: pontoon.meta.v1.SetRetention
-	(*BeginRun)(nil),                // 79: pontoon.meta.v1.BeginRun
-	(*ExpireTags)(nil),              // 80: pontoon.meta.v1.ExpireTags
-	(*EndRun)(nil),                  // 81: pontoon.meta.v1.EndRun
-	(*SetQuota)(nil),                // 82: pontoon.meta.v1.SetQuota
-	(*SetPin)(nil),                  // 83: pontoon.meta.v1.SetPin
-	(*NoteAccount)(nil),             // 84: pontoon.meta.v1.NoteAccount
-	(*ForgetAccount)(nil),           // 85: pontoon.meta.v1.ForgetAccount
-	(*ConfirmAccounts)(nil),         // 86: pontoon.meta.v1.ConfirmAccounts
-	(*MoveUsers)(nil),               // 87: pontoon.meta.v1.MoveUsers
-	(*TradeToken)(nil),              // 88: pontoon.meta.v1.TradeToken
-	(*SwapFailedBinds)(nil),         // 89: pontoon.meta.v1.SwapFailedBinds
-	(*OpenSession)(nil),             // 90: pontoon.meta.v1.OpenSession
-	(*EndSession)(nil),              // 91: pontoon.meta.v1.EndSession
-	(*CreateUser)(nil),              // 92: pontoon.meta.v1.CreateUser
-	(*ImportUsers)(nil),             // 93: pontoon.meta.v1.ImportUsers
-	(*UpdateUser)(nil),              // 94: pontoon.meta.v1.UpdateUser
-	(*DeleteUser)(nil),              // 95: pontoon.meta.v1.DeleteUser
-	(*RedeemLink)(nil),              // 96: pontoon.meta.v1.RedeemLink
-	(*ChangeCredentials)(nil),       // 97: pontoon.meta.v1.ChangeCredentials
-	(*UseCode)(nil),                 // 98: pontoon.meta.v1.UseCode
-	(*ResealUsers)(nil),             // 99: pontoon.meta.v1.ResealUsers
-	(*ImportCredentials)(nil),       // 100: pontoon.meta.v1.ImportCredentials
-	(*CreateProject)(nil),           // 101: pontoon.meta.v1.CreateProject
-	(*CreatePersonalProject)(nil),   // 102: pontoon.meta.v1.CreatePersonalProject
-	(*UpdateProject)(nil),           // 103: pontoon.meta.v1.UpdateProject
-	(*DeleteProject)(nil),           // 104: pontoon.meta.v1.DeleteProject
-	(*SetProjectMember)(nil),        // 105: pontoon.meta.v1.SetProjectMember
-	(*SetProjectRobot)(nil),         // 106: pontoon.meta.v1.SetProjectRobot
-	(*SetProjectProtection)(nil),    // 107: pontoon.meta.v1.SetProjectProtection
-	(*SetReplica)(nil),              // 108: pontoon.meta.v1.SetReplica
-	(*NoteReplica)(nil),             // 109: pontoon.meta.v1.NoteReplica
-	(*ApproveReplicaDeletions)(nil), // 110: pontoon.meta.v1.ApproveReplicaDeletions
-	(*SwapStores)(nil),              // 111: pontoon.meta.v1.SwapStores
-	(*RequestScrub)(nil),            // 112: pontoon.meta.v1.RequestScrub
-	(*NoteScrub)(nil),               // 113: pontoon.meta.v1.NoteScrub
-	(*RecordAnomalies)(nil),         // 114: pontoon.meta.v1.RecordAnomalies
-	(*SetFreeze)(nil),               // 115: pontoon.meta.v1.SetFreeze
-	(*PromoteContent)(nil),          // 116: pontoon.meta.v1.PromoteContent
-	(*CreateWebhook)(nil),           // 117: pontoon.meta.v1.CreateWebhook
-	(*RemoveWebhook)(nil),           // 118: pontoon.meta.v1.RemoveWebhook
-	(*ResendNotices)(nil),           // 119: pontoon.meta.v1.ResendNotices
-	(*ResumeWebhooks)(nil),          // 120: pontoon.meta.v1.ResumeWebhooks
-	(*AdvanceWebhooks)(nil),         // 121: pontoon.meta.v1.AdvanceWebhooks
-	(*UpdateWebhook)(nil),           // 122: pontoon.meta.v1.UpdateWebhook
-	(*PutAcme)(nil),                 // 123: pontoon.meta.v1.PutAcme
-	(*RenewCertificate)(nil),        // 124: pontoon.meta.v1.RenewCertificate
-	(*AdoptStore)(nil),              // 125: pontoon.meta.v1.AdoptStore
-	(*NoteVerified)(nil),            // 126: pontoon.meta.v1.NoteVerified
-	(*DecideStore)(nil),             // 127: pontoon.meta.v1.DecideStore
-	(*OpenCopies)(nil),              // 128: pontoon.meta.v1.OpenCopies
-	(*CommitCopies)(nil),            // 129: pontoon.meta.v1.CommitCopies
-	(*PutRemote)(nil),               // 130: pontoon.meta.v1.PutRemote
-	(*RemoveRemote)(nil),            // 131: pontoon.meta.v1.RemoveRemote
-	(*ResealRemote)(nil),            // 132: pontoon.meta.v1.ResealRemote
-	(*AdoptContent)(nil),            // 133: pontoon.meta.v1.AdoptContent
-	(*RegainBlobs)(nil),             // 134: pontoon.meta.v1.RegainBlobs
-	(*SetProxy)(nil),                // 135: pontoon.meta.v1.SetProxy
-	(*RemoveProxy)(nil),             // 136: pontoon.meta.v1.RemoveProxy
-	(*FollowTag)(nil),               // 137: pontoon.meta.v1.FollowTag
-	(*EvictImage)(nil),              // 138: pontoon.meta.v1.EvictImage
-	(*AdmitImage)(nil),              // 139: pontoon.meta.v1.AdmitImage
-	(*ReleaseImage)(nil),            // 140: pontoon.meta.v1.ReleaseImage
-	(*NoteUpstreamTag)(nil),         // 141: pontoon.meta.v1.NoteUpstreamTag
-	(*CreateMirror)(nil),            // 142: pontoon.meta.v1.CreateMirror
-	(*RemoveMirror)(nil),            // 143: pontoon.meta.v1.RemoveMirror
-	(*SteerMirror)(nil),             // 144: pontoon.meta.v1.SteerMirror
-	(*AdvanceMirror)(nil),           // 145: pontoon.meta.v1.AdvanceMirror
-	(*SaveMirrorUpload)(nil),        // 146: pontoon.meta.v1.SaveMirrorUpload
-	(*UpdateMirror)(nil),            // 147: pontoon.meta.v1.UpdateMirror
-	(*SetVerdictPolicy)(nil),        // 148: pontoon.meta.v1.SetVerdictPolicy
-	(*PutVerdict)(nil),              // 149: pontoon.meta.v1.PutVerdict
-	(*WantExaminations)(nil),        // 150: pontoon.meta.v1.WantExaminations
-	(*SetRevocation)(nil),           // 151: pontoon.meta.v1.SetRevocation
-	(*SetScanners)(nil),             // 152: pontoon.meta.v1.SetScanners
-	(*PutReport)(nil),               // 153: pontoon.meta.v1.PutReport
-	(*PutPackageList)(nil),          // 154: pontoon.meta.v1.PutPackageList
-	(*PutAdvisories)(nil),           // 155: pontoon.meta.v1.PutAdvisories
-	(*SetExemption)(nil),            // 156: pontoon.meta.v1.SetExemption
-	(*SetProjectPolicy)(nil),        // 157: pontoon.meta.v1.SetProjectPolicy
-	(*PutTicket)(nil),               // 158: pontoon.meta.v1.PutTicket
-	(*RequestScan)(nil),             // 159: pontoon.meta.v1.RequestScan
-	(*FinishScan)(nil),              // 160: pontoon.meta.v1.FinishScan
-	(*SetDescription)(nil),          // 161: pontoon.meta.v1.SetDescription
-	(*MeasureDay)(nil),              // 162: pontoon.meta.v1.MeasureDay
-	(*HandOver)(nil),                // 163: pontoon.meta.v1.HandOver
-	(*RemoveRoles)(nil),             // 164: pontoon.meta.v1.RemoveRoles
-	(*RecordUpstream)(nil),          // 165: pontoon.meta.v1.RecordUpstream
-	(*SaveLayerCheckpoint)(nil),     // 166: pontoon.meta.v1.SaveLayerCheckpoint
-	(*ObjectClaim)(nil),             // 167: pontoon.meta.v1.ObjectClaim
-	(*Provenance)(nil),              // 168: pontoon.meta.v1.Provenance
-	(*PushTime)(nil),                // 169: pontoon.meta.v1.PushTime
-	(*Refusal)(nil),                 // 170: pontoon.meta.v1.Refusal
-	(*Policy)(nil),                  // 171: pontoon.meta.v1.Policy
-	(*Settings)(nil),                // 172: pontoon.meta.v1.Settings
-	(*Node)(nil),                    // 173: pontoon.meta.v1.Node
-	(*Part)(nil),                    // 174: pontoon.meta.v1.Part
-	(*Piece)(nil),                   // 175: pontoon.meta.v1.Piece
-	(*Upload)(nil),                  // 176: pontoon.meta.v1.Upload
-	(*Annotation)(nil),              // 177: pontoon.meta.v1.Annotation
-	(ManifestNature)(0),             // 178: pontoon.meta.v1.ManifestNature
-	(*Repository)(nil),              // 179: pontoon.meta.v1.Repository
-	(CycleTrigger)(0),               // 180: pontoon.meta.v1.CycleTrigger
-	(CyclePhase)(0),                 // 181: pontoon.meta.v1.CyclePhase
-	(*CycleCount)(nil),              // 182: pontoon.meta.v1.CycleCount
-	(*CycleKept)(nil),               // 183: pontoon.meta.v1.CycleKept
-	(CycleOutcome)(0),               // 184: pontoon.meta.v1.CycleOutcome
+	(*RecordCopyRevocations)(nil),   // 19: pontoon.meta.v1.RecordCopyRevocations
+	(*PutNode)(nil),                 // 20: pontoon.meta.v1.PutNode
+	(*RemoveNode)(nil),              // 21: pontoon.meta.v1.RemoveNode
+	(*OpenUpload)(nil),              // 22: pontoon.meta.v1.OpenUpload
+	(*TakeUpload)(nil),              // 23: pontoon.meta.v1.TakeUpload
+	(*SaveUpload)(nil),              // 24: pontoon.meta.v1.SaveUpload
+	(*CommitUpload)(nil),            // 25: pontoon.meta.v1.CommitUpload
+	(*DeferredOpen)(nil),            // 26: pontoon.meta.v1.DeferredOpen
+	(*CancelUpload)(nil),            // 27: pontoon.meta.v1.CancelUpload
+	(*ExpireUploads)(nil),           // 28: pontoon.meta.v1.ExpireUploads
+	(*MountBlob)(nil),               // 29: pontoon.meta.v1.MountBlob
+	(*ConfirmContent)(nil),          // 30: pontoon.meta.v1.ConfirmContent
+	(*DeleteBlob)(nil),              // 31: pontoon.meta.v1.DeleteBlob
+	(*MarkLost)(nil),                // 32: pontoon.meta.v1.MarkLost
+	(*PutManifest)(nil),             // 33: pontoon.meta.v1.PutManifest
+	(*TagCondition)(nil),            // 34: pontoon.meta.v1.TagCondition
+	(*DeleteManifest)(nil),          // 35: pontoon.meta.v1.DeleteManifest
+	(*DeleteTag)(nil),               // 36: pontoon.meta.v1.DeleteTag
+	(*DeleteRepository)(nil),        // 37: pontoon.meta.v1.DeleteRepository
+	(*AddPulls)(nil),                // 38: pontoon.meta.v1.AddPulls
+	(*PullCount)(nil),               // 39: pontoon.meta.v1.PullCount
+	(*AcquireLock)(nil),             // 40: pontoon.meta.v1.AcquireLock
+	(*RenewLock)(nil),               // 41: pontoon.meta.v1.RenewLock
+	(*ReleaseLock)(nil),             // 42: pontoon.meta.v1.ReleaseLock
+	(*ExpireLocks)(nil),             // 43: pontoon.meta.v1.ExpireLocks
+	(*TrimEvents)(nil),              // 44: pontoon.meta.v1.TrimEvents
+	(*RequestCycle)(nil),            // 45: pontoon.meta.v1.RequestCycle
+	(*BeginCycle)(nil),              // 46: pontoon.meta.v1.BeginCycle
+	(*AdvanceCycle)(nil),            // 47: pontoon.meta.v1.AdvanceCycle
+	(*CondemnBlobs)(nil),            // 48: pontoon.meta.v1.CondemnBlobs
+	(*DeleteUntagged)(nil),          // 49: pontoon.meta.v1.DeleteUntagged
+	(*ForgetKeys)(nil),              // 50: pontoon.meta.v1.ForgetKeys
+	(*OpenBackup)(nil),              // 51: pontoon.meta.v1.OpenBackup
+	(*CompleteBackup)(nil),          // 52: pontoon.meta.v1.CompleteBackup
+	(*RetireBackup)(nil),            // 53: pontoon.meta.v1.RetireBackup
+	(*ForgetBackup)(nil),            // 54: pontoon.meta.v1.ForgetBackup
+	(*LinkManifests)(nil),           // 55: pontoon.meta.v1.LinkManifests
+	(*OptionalBlobs)(nil),           // 56: pontoon.meta.v1.OptionalBlobs
+	(*MoveCursor)(nil),              // 57: pontoon.meta.v1.MoveCursor
+	(*KeepAudit)(nil),               // 58: pontoon.meta.v1.KeepAudit
+	(*CreateJoinToken)(nil),         // 59: pontoon.meta.v1.CreateJoinToken
+	(*RedeemJoinToken)(nil),         // 60: pontoon.meta.v1.RedeemJoinToken
+	(*RevokeJoinToken)(nil),         // 61: pontoon.meta.v1.RevokeJoinToken
+	(*StartRename)(nil),             // 62: pontoon.meta.v1.StartRename
+	(*ContinueRename)(nil),          // 63: pontoon.meta.v1.ContinueRename
+	(*CancelRename)(nil),            // 64: pontoon.meta.v1.CancelRename
+	(*RemoveAlias)(nil),             // 65: pontoon.meta.v1.RemoveAlias
+	(*ChangeRegionStore)(nil),       // 66: pontoon.meta.v1.ChangeRegionStore
+	(*NoteRegionCopies)(nil),        // 67: pontoon.meta.v1.NoteRegionCopies
+	(*SealBatch)(nil),               // 68: pontoon.meta.v1.SealBatch
+	(*ApplyPolicy)(nil),             // 69: pontoon.meta.v1.ApplyPolicy
+	(*IssueSecret)(nil),             // 70: pontoon.meta.v1.IssueSecret
+	(*RevokeSecret)(nil),            // 71: pontoon.meta.v1.RevokeSecret
+	(*DisableSubject)(nil),          // 72: pontoon.meta.v1.DisableSubject
+	(*NotePassword)(nil),            // 73: pontoon.meta.v1.NotePassword
+	(*NoteUses)(nil),                // 74: pontoon.meta.v1.NoteUses
+	(*RestoreContent)(nil),          // 75: pontoon.meta.v1.RestoreContent
+	(*RestoreRepository)(nil),       // 76: pontoon.meta.v1.RestoreRepository
+	(*EmptyTrash)(nil),              // 77: pontoon.meta.v1.EmptyTrash
+	(*Tidy)(nil),                    // 78: pontoon.meta.v1.Tidy
+	(*SetRetention)(nil),            // 79: pontoon.meta.v1.SetRetention
+	(*BeginRun)(nil),                // 80: pontoon.meta.v1.BeginRun
+	(*ExpireTags)(nil),              // 81: pontoon.meta.v1.ExpireTags
+	(*EndRun)(nil),                  // 82: pontoon.meta.v1.EndRun
+	(*SetQuota)(nil),                // 83: pontoon.meta.v1.SetQuota
+	(*SetPin)(nil),                  // 84: pontoon.meta.v1.SetPin
+	(*NoteAccount)(nil),             // 85: pontoon.meta.v1.NoteAccount
+	(*ForgetAccount)(nil),           // 86: pontoon.meta.v1.ForgetAccount
+	(*ConfirmAccounts)(nil),         // 87: pontoon.meta.v1.ConfirmAccounts
+	(*MoveUsers)(nil),               // 88: pontoon.meta.v1.MoveUsers
+	(*TradeToken)(nil),              // 89: pontoon.meta.v1.TradeToken
+	(*SwapFailedBinds)(nil),         // 90: pontoon.meta.v1.SwapFailedBinds
+	(*OpenSession)(nil),             // 91: pontoon.meta.v1.OpenSession
+	(*EndSession)(nil),              // 92: pontoon.meta.v1.EndSession
+	(*CreateUser)(nil),              // 93: pontoon.meta.v1.CreateUser
+	(*ImportUsers)(nil),             // 94: pontoon.meta.v1.ImportUsers
+	(*UpdateUser)(nil),              // 95: pontoon.meta.v1.UpdateUser
+	(*DeleteUser)(nil),              // 96: pontoon.meta.v1.DeleteUser
+	(*RedeemLink)(nil),              // 97: pontoon.meta.v1.RedeemLink
+	(*ChangeCredentials)(nil),       // 98: pontoon.meta.v1.ChangeCredentials
+	(*UseCode)(nil),                 // 99: pontoon.meta.v1.UseCode
+	(*ResealUsers)(nil),             // 100: pontoon.meta.v1.ResealUsers
+	(*ImportCredentials)(nil),       // 101: pontoon.meta.v1.ImportCredentials
+	(*CreateProject)(nil),           // 102: pontoon.meta.v1.CreateProject
+	(*CreatePersonalProject)(nil),   // 103: pontoon.meta.v1.CreatePersonalProject
+	(*UpdateProject)(nil),           // 104: pontoon.meta.v1.UpdateProject
+	(*DeleteProject)(nil),           // 105: pontoon.meta.v1.DeleteProject
+	(*SetProjectMember)(nil),        // 106: pontoon.meta.v1.SetProjectMember
+	(*SetProjectRobot)(nil),         // 107: pontoon.meta.v1.SetProjectRobot
+	(*SetProjectProtection)(nil),    // 108: pontoon.meta.v1.SetProjectProtection
+	(*SetReplica)(nil),              // 109: pontoon.meta.v1.SetReplica
+	(*NoteReplica)(nil),             // 110: pontoon.meta.v1.NoteReplica
+	(*ApproveReplicaDeletions)(nil), // 111: pontoon.meta.v1.ApproveReplicaDeletions
+	(*SwapStores)(nil),              // 112: pontoon.meta.v1.SwapStores
+	(*RequestScrub)(nil),            // 113: pontoon.meta.v1.RequestScrub
+	(*NoteScrub)(nil),               // 114: pontoon.meta.v1.NoteScrub
+	(*RecordAnomalies)(nil),         // 115: pontoon.meta.v1.RecordAnomalies
+	(*SetFreeze)(nil),               // 116: pontoon.meta.v1.SetFreeze
+	(*PromoteContent)(nil),          // 117: pontoon.meta.v1.PromoteContent
+	(*CreateWebhook)(nil),           // 118: pontoon.meta.v1.CreateWebhook
+	(*RemoveWebhook)(nil),           // 119: pontoon.meta.v1.RemoveWebhook
+	(*ResendNotices)(nil),           // 120: pontoon.meta.v1.ResendNotices
+	(*ResumeWebhooks)(nil),          // 121: pontoon.meta.v1.ResumeWebhooks
+	(*AdvanceWebhooks)(nil),         // 122: pontoon.meta.v1.AdvanceWebhooks
+	(*UpdateWebhook)(nil),           // 123: pontoon.meta.v1.UpdateWebhook
+	(*PutAcme)(nil),                 // 124: pontoon.meta.v1.PutAcme
+	(*RenewCertificate)(nil),        // 125: pontoon.meta.v1.RenewCertificate
+	(*AdoptStore)(nil),              // 126: pontoon.meta.v1.AdoptStore
+	(*NoteVerified)(nil),            // 127: pontoon.meta.v1.NoteVerified
+	(*DecideStore)(nil),             // 128: pontoon.meta.v1.DecideStore
+	(*OpenCopies)(nil),              // 129: pontoon.meta.v1.OpenCopies
+	(*CommitCopies)(nil),            // 130: pontoon.meta.v1.CommitCopies
+	(*PutRemote)(nil),               // 131: pontoon.meta.v1.PutRemote
+	(*RemoveRemote)(nil),            // 132: pontoon.meta.v1.RemoveRemote
+	(*ResealRemote)(nil),            // 133: pontoon.meta.v1.ResealRemote
+	(*AdoptContent)(nil),            // 134: pontoon.meta.v1.AdoptContent
+	(*RegainBlobs)(nil),             // 135: pontoon.meta.v1.RegainBlobs
+	(*SetProxy)(nil),                // 136: pontoon.meta.v1.SetProxy
+	(*RemoveProxy)(nil),             // 137: pontoon.meta.v1.RemoveProxy
+	(*FollowTag)(nil),               // 138: pontoon.meta.v1.FollowTag
+	(*EvictImage)(nil),              // 139: pontoon.meta.v1.EvictImage
+	(*AdmitImage)(nil),              // 140: pontoon.meta.v1.AdmitImage
+	(*ReleaseImage)(nil),            // 141: pontoon.meta.v1.ReleaseImage
+	(*NoteUpstreamTag)(nil),         // 142: pontoon.meta.v1.NoteUpstreamTag
+	(*CreateMirror)(nil),            // 143: pontoon.meta.v1.CreateMirror
+	(*RemoveMirror)(nil),            // 144: pontoon.meta.v1.RemoveMirror
+	(*SteerMirror)(nil),             // 145: pontoon.meta.v1.SteerMirror
+	(*AdvanceMirror)(nil),           // 146: pontoon.meta.v1.AdvanceMirror
+	(*SaveMirrorUpload)(nil),        // 147: pontoon.meta.v1.SaveMirrorUpload
+	(*UpdateMirror)(nil),            // 148: pontoon.meta.v1.UpdateMirror
+	(*SetVerdictPolicy)(nil),        // 149: pontoon.meta.v1.SetVerdictPolicy
+	(*PutVerdict)(nil),              // 150: pontoon.meta.v1.PutVerdict
+	(*WantExaminations)(nil),        // 151: pontoon.meta.v1.WantExaminations
+	(*SetRevocation)(nil),           // 152: pontoon.meta.v1.SetRevocation
+	(*SetScanners)(nil),             // 153: pontoon.meta.v1.SetScanners
+	(*PutReport)(nil),               // 154: pontoon.meta.v1.PutReport
+	(*PutPackageList)(nil),          // 155: pontoon.meta.v1.PutPackageList
+	(*PutAdvisories)(nil),           // 156: pontoon.meta.v1.PutAdvisories
+	(*SetExemption)(nil),            // 157: pontoon.meta.v1.SetExemption
+	(*SetProjectPolicy)(nil),        // 158: pontoon.meta.v1.SetProjectPolicy
+	(*PutTicket)(nil),               // 159: pontoon.meta.v1.PutTicket
+	(*RequestScan)(nil),             // 160: pontoon.meta.v1.RequestScan
+	(*FinishScan)(nil),              // 161: pontoon.meta.v1.FinishScan
+	(*SetDescription)(nil),          // 162: pontoon.meta.v1.SetDescription
+	(*MeasureDay)(nil),              // 163: pontoon.meta.v1.MeasureDay
+	(*HandOver)(nil),                // 164: pontoon.meta.v1.HandOver
+	(*RemoveRoles)(nil),             // 165: pontoon.meta.v1.RemoveRoles
+	(*RecordUpstream)(nil),          // 166: pontoon.meta.v1.RecordUpstream
+	(*SaveLayerCheckpoint)(nil),     // 167: pontoon.meta.v1.SaveLayerCheckpoint
+	(*ObjectClaim)(nil),             // 168: pontoon.meta.v1.ObjectClaim
+	(*Provenance)(nil),              // 169: pontoon.meta.v1.Provenance
+	(*PushTime)(nil),                // 170: pontoon.meta.v1.PushTime
+	(*Refusal)(nil),                 // 171: pontoon.meta.v1.Refusal
+	(*Policy)(nil),                  // 172: pontoon.meta.v1.Policy
+	(*Settings)(nil),                // 173: pontoon.meta.v1.Settings
+	(*CopyRevocation)(nil),          // 174: pontoon.meta.v1.CopyRevocation
+	(*Node)(nil),                    // 175: pontoon.meta.v1.Node
+	(*Part)(nil),                    // 176: pontoon.meta.v1.Part
+	(*Piece)(nil),                   // 177: pontoon.meta.v1.Piece
+	(*Upload)(nil),                  // 178: pontoon.meta.v1.Upload
+	(*Annotation)(nil),              // 179: pontoon.meta.v1.Annotation
+	(ManifestNature)(0),             // 180: pontoon.meta.v1.ManifestNature
+	(*Repository)(nil),              // 181: pontoon.meta.v1.Repository
+	(CycleTrigger)(0),               // 182: pontoon.meta.v1.CycleTrigger
+	(CyclePhase)(0),                 // 183: pontoon.meta.v1.CyclePhase
+	(*CycleCount)(nil),              // 184: pontoon.meta.v1.CycleCount
+	(*CycleKept)(nil),               // 185: pontoon.meta.v1.CycleKept
+	(CycleOutcome)(0),               // 186: pontoon.meta.v1.CycleOutcome
 }
 var file_pontoon_meta_v1_command_proto_depIdxs = []int32{
 	1,   // 0: pontoon.meta.v1.Entry.commands:type_name -> pontoon.meta.v1.Command
@@ -7327,195 +7393,197 @@ var file_pontoon_meta_v1_command_proto_depIdxs = []int32{
 	14,  // 2: pontoon.meta.v1.Command.init_cluster:type_name -> pontoon.meta.v1.InitCluster
 	15,  // 3: pontoon.meta.v1.Command.open_term:type_name -> pontoon.meta.v1.OpenTerm
 	16,  // 4: pontoon.meta.v1.Command.register_origin:type_name -> pontoon.meta.v1.RegisterOrigin
-	19,  // 5: pontoon.meta.v1.Command.put_node:type_name -> pontoon.meta.v1.PutNode
-	20,  // 6: pontoon.meta.v1.Command.remove_node:type_name -> pontoon.meta.v1.RemoveNode
-	58,  // 7: pontoon.meta.v1.Command.create_join_token:type_name -> pontoon.meta.v1.CreateJoinToken
-	59,  // 8: pontoon.meta.v1.Command.redeem_join_token:type_name -> pontoon.meta.v1.RedeemJoinToken
-	60,  // 9: pontoon.meta.v1.Command.revoke_join_token:type_name -> pontoon.meta.v1.RevokeJoinToken
-	61,  // 10: pontoon.meta.v1.Command.start_rename:type_name -> pontoon.meta.v1.StartRename
-	62,  // 11: pontoon.meta.v1.Command.continue_rename:type_name -> pontoon.meta.v1.ContinueRename
-	63,  // 12: pontoon.meta.v1.Command.cancel_rename:type_name -> pontoon.meta.v1.CancelRename
-	64,  // 13: pontoon.meta.v1.Command.remove_alias:type_name -> pontoon.meta.v1.RemoveAlias
-	65,  // 14: pontoon.meta.v1.Command.change_region_store:type_name -> pontoon.meta.v1.ChangeRegionStore
-	66,  // 15: pontoon.meta.v1.Command.note_region_copies:type_name -> pontoon.meta.v1.NoteRegionCopies
-	67,  // 16: pontoon.meta.v1.Command.seal_batch:type_name -> pontoon.meta.v1.SealBatch
-	21,  // 17: pontoon.meta.v1.Command.open_upload:type_name -> pontoon.meta.v1.OpenUpload
-	22,  // 18: pontoon.meta.v1.Command.take_upload:type_name -> pontoon.meta.v1.TakeUpload
-	23,  // 19: pontoon.meta.v1.Command.save_upload:type_name -> pontoon.meta.v1.SaveUpload
-	24,  // 20: pontoon.meta.v1.Command.commit_upload:type_name -> pontoon.meta.v1.CommitUpload
-	26,  // 21: pontoon.meta.v1.Command.cancel_upload:type_name -> pontoon.meta.v1.CancelUpload
-	27,  // 22: pontoon.meta.v1.Command.expire_uploads:type_name -> pontoon.meta.v1.ExpireUploads
-	28,  // 23: pontoon.meta.v1.Command.mount_blob:type_name -> pontoon.meta.v1.MountBlob
-	29,  // 24: pontoon.meta.v1.Command.confirm_content:type_name -> pontoon.meta.v1.ConfirmContent
-	30,  // 25: pontoon.meta.v1.Command.delete_blob:type_name -> pontoon.meta.v1.DeleteBlob
-	31,  // 26: pontoon.meta.v1.Command.mark_lost:type_name -> pontoon.meta.v1.MarkLost
-	32,  // 27: pontoon.meta.v1.Command.put_manifest:type_name -> pontoon.meta.v1.PutManifest
-	34,  // 28: pontoon.meta.v1.Command.delete_manifest:type_name -> pontoon.meta.v1.DeleteManifest
-	35,  // 29: pontoon.meta.v1.Command.delete_tag:type_name -> pontoon.meta.v1.DeleteTag
-	36,  // 30: pontoon.meta.v1.Command.delete_repository:type_name -> pontoon.meta.v1.DeleteRepository
-	37,  // 31: pontoon.meta.v1.Command.add_pulls:type_name -> pontoon.meta.v1.AddPulls
-	39,  // 32: pontoon.meta.v1.Command.acquire_lock:type_name -> pontoon.meta.v1.AcquireLock
-	40,  // 33: pontoon.meta.v1.Command.renew_lock:type_name -> pontoon.meta.v1.RenewLock
-	41,  // 34: pontoon.meta.v1.Command.release_lock:type_name -> pontoon.meta.v1.ReleaseLock
-	42,  // 35: pontoon.meta.v1.Command.expire_locks:type_name -> pontoon.meta.v1.ExpireLocks
-	43,  // 36: pontoon.meta.v1.Command.trim_events:type_name -> pontoon.meta.v1.TrimEvents
+	20,  // 5: pontoon.meta.v1.Command.put_node:type_name -> pontoon.meta.v1.PutNode
+	21,  // 6: pontoon.meta.v1.Command.remove_node:type_name -> pontoon.meta.v1.RemoveNode
+	59,  // 7: pontoon.meta.v1.Command.create_join_token:type_name -> pontoon.meta.v1.CreateJoinToken
+	60,  // 8: pontoon.meta.v1.Command.redeem_join_token:type_name -> pontoon.meta.v1.RedeemJoinToken
+	61,  // 9: pontoon.meta.v1.Command.revoke_join_token:type_name -> pontoon.meta.v1.RevokeJoinToken
+	62,  // 10: pontoon.meta.v1.Command.start_rename:type_name -> pontoon.meta.v1.StartRename
+	63,  // 11: pontoon.meta.v1.Command.continue_rename:type_name -> pontoon.meta.v1.ContinueRename
+	64,  // 12: pontoon.meta.v1.Command.cancel_rename:type_name -> pontoon.meta.v1.CancelRename
+	65,  // 13: pontoon.meta.v1.Command.remove_alias:type_name -> pontoon.meta.v1.RemoveAlias
+	66,  // 14: pontoon.meta.v1.Command.change_region_store:type_name -> pontoon.meta.v1.ChangeRegionStore
+	67,  // 15: pontoon.meta.v1.Command.note_region_copies:type_name -> pontoon.meta.v1.NoteRegionCopies
+	68,  // 16: pontoon.meta.v1.Command.seal_batch:type_name -> pontoon.meta.v1.SealBatch
+	22,  // 17: pontoon.meta.v1.Command.open_upload:type_name -> pontoon.meta.v1.OpenUpload
+	23,  // 18: pontoon.meta.v1.Command.take_upload:type_name -> pontoon.meta.v1.TakeUpload
+	24,  // 19: pontoon.meta.v1.Command.save_upload:type_name -> pontoon.meta.v1.SaveUpload
+	25,  // 20: pontoon.meta.v1.Command.commit_upload:type_name -> pontoon.meta.v1.CommitUpload
+	27,  // 21: pontoon.meta.v1.Command.cancel_upload:type_name -> pontoon.meta.v1.CancelUpload
+	28,  // 22: pontoon.meta.v1.Command.expire_uploads:type_name -> pontoon.meta.v1.ExpireUploads
+	29,  // 23: pontoon.meta.v1.Command.mount_blob:type_name -> pontoon.meta.v1.MountBlob
+	30,  // 24: pontoon.meta.v1.Command.confirm_content:type_name -> pontoon.meta.v1.ConfirmContent
+	31,  // 25: pontoon.meta.v1.Command.delete_blob:type_name -> pontoon.meta.v1.DeleteBlob
+	32,  // 26: pontoon.meta.v1.Command.mark_lost:type_name -> pontoon.meta.v1.MarkLost
+	33,  // 27: pontoon.meta.v1.Command.put_manifest:type_name -> pontoon.meta.v1.PutManifest
+	35,  // 28: pontoon.meta.v1.Command.delete_manifest:type_name -> pontoon.meta.v1.DeleteManifest
+	36,  // 29: pontoon.meta.v1.Command.delete_tag:type_name -> pontoon.meta.v1.DeleteTag
+	37,  // 30: pontoon.meta.v1.Command.delete_repository:type_name -> pontoon.meta.v1.DeleteRepository
+	38,  // 31: pontoon.meta.v1.Command.add_pulls:type_name -> pontoon.meta.v1.AddPulls
+	40,  // 32: pontoon.meta.v1.Command.acquire_lock:type_name -> pontoon.meta.v1.AcquireLock
+	41,  // 33: pontoon.meta.v1.Command.renew_lock:type_name -> pontoon.meta.v1.RenewLock
+	42,  // 34: pontoon.meta.v1.Command.release_lock:type_name -> pontoon.meta.v1.ReleaseLock
+	43,  // 35: pontoon.meta.v1.Command.expire_locks:type_name -> pontoon.meta.v1.ExpireLocks
+	44,  // 36: pontoon.meta.v1.Command.trim_events:type_name -> pontoon.meta.v1.TrimEvents
 	17,  // 37: pontoon.meta.v1.Command.raise_version:type_name -> pontoon.meta.v1.RaiseVersion
 	18,  // 38: pontoon.meta.v1.Command.raise_incarnation:type_name -> pontoon.meta.v1.RaiseIncarnation
-	44,  // 39: pontoon.meta.v1.Command.request_cycle:type_name -> pontoon.meta.v1.RequestCycle
-	45,  // 40: pontoon.meta.v1.Command.begin_cycle:type_name -> pontoon.meta.v1.BeginCycle
-	46,  // 41: pontoon.meta.v1.Command.advance_cycle:type_name -> pontoon.meta.v1.AdvanceCycle
-	47,  // 42: pontoon.meta.v1.Command.condemn_blobs:type_name -> pontoon.meta.v1.CondemnBlobs
-	48,  // 43: pontoon.meta.v1.Command.delete_untagged:type_name -> pontoon.meta.v1.DeleteUntagged
-	49,  // 44: pontoon.meta.v1.Command.forget_keys:type_name -> pontoon.meta.v1.ForgetKeys
-	50,  // 45: pontoon.meta.v1.Command.open_backup:type_name -> pontoon.meta.v1.OpenBackup
-	51,  // 46: pontoon.meta.v1.Command.complete_backup:type_name -> pontoon.meta.v1.CompleteBackup
-	52,  // 47: pontoon.meta.v1.Command.retire_backup:type_name -> pontoon.meta.v1.RetireBackup
-	53,  // 48: pontoon.meta.v1.Command.forget_backup:type_name -> pontoon.meta.v1.ForgetBackup
-	54,  // 49: pontoon.meta.v1.Command.link_manifests:type_name -> pontoon.meta.v1.LinkManifests
-	68,  // 50: pontoon.meta.v1.Command.apply_policy:type_name -> pontoon.meta.v1.ApplyPolicy
-	69,  // 51: pontoon.meta.v1.Command.issue_secret:type_name -> pontoon.meta.v1.IssueSecret
-	70,  // 52: pontoon.meta.v1.Command.revoke_secret:type_name -> pontoon.meta.v1.RevokeSecret
-	71,  // 53: pontoon.meta.v1.Command.disable_subject:type_name -> pontoon.meta.v1.DisableSubject
-	72,  // 54: pontoon.meta.v1.Command.note_password:type_name -> pontoon.meta.v1.NotePassword
-	73,  // 55: pontoon.meta.v1.Command.note_uses:type_name -> pontoon.meta.v1.NoteUses
-	56,  // 56: pontoon.meta.v1.Command.move_cursor:type_name -> pontoon.meta.v1.MoveCursor
-	57,  // 57: pontoon.meta.v1.Command.keep_audit:type_name -> pontoon.meta.v1.KeepAudit
-	74,  // 58: pontoon.meta.v1.Command.restore_content:type_name -> pontoon.meta.v1.RestoreContent
-	75,  // 59: pontoon.meta.v1.Command.restore_repository:type_name -> pontoon.meta.v1.RestoreRepository
-	76,  // 60: pontoon.meta.v1.Command.empty_trash:type_name -> pontoon.meta.v1.EmptyTrash
-	77,  // 61: pontoon.meta.v1.Command.tidy:type_name -> pontoon.meta.v1.Tidy
-	78,  // 62: pontoon.meta.v1.Command.set_retention:type_name -> pontoon.meta.v1.SetRetention
-	79,  // 63: pontoon.meta.v1.Command.begin_run:type_name -> pontoon.meta.v1.BeginRun
-	80,  // 64: pontoon.meta.v1.Command.expire_tags:type_name -> pontoon.meta.v1.ExpireTags
-	81,  // 65: pontoon.meta.v1.Command.end_run:type_name -> pontoon.meta.v1.EndRun
-	82,  // 66: pontoon.meta.v1.Command.set_quota:type_name -> pontoon.meta.v1.SetQuota
-	83,  // 67: pontoon.meta.v1.Command.set_pin:type_name -> pontoon.meta.v1.SetPin
-	84,  // 68: pontoon.meta.v1.Command.note_account:type_name -> pontoon.meta.v1.NoteAccount
-	85,  // 69: pontoon.meta.v1.Command.forget_account:type_name -> pontoon.meta.v1.ForgetAccount
-	86,  // 70: pontoon.meta.v1.Command.confirm_accounts:type_name -> pontoon.meta.v1.ConfirmAccounts
-	87,  // 71: pontoon.meta.v1.Command.move_users:type_name -> pontoon.meta.v1.MoveUsers
-	88,  // 72: pontoon.meta.v1.Command.trade_token:type_name -> pontoon.meta.v1.TradeToken
-	89,  // 73: pontoon.meta.v1.Command.swap_failed_binds:type_name -> pontoon.meta.v1.SwapFailedBinds
-	90,  // 74: pontoon.meta.v1.Command.open_session:type_name -> pontoon.meta.v1.OpenSession
-	91,  // 75: pontoon.meta.v1.Command.end_session:type_name -> pontoon.meta.v1.EndSession
-	92,  // 76: pontoon.meta.v1.Command.create_user:type_name -> pontoon.meta.v1.CreateUser
-	93,  // 77: pontoon.meta.v1.Command.import_users:type_name -> pontoon.meta.v1.ImportUsers
-	94,  // 78: pontoon.meta.v1.Command.update_user:type_name -> pontoon.meta.v1.UpdateUser
-	95,  // 79: pontoon.meta.v1.Command.delete_user:type_name -> pontoon.meta.v1.DeleteUser
-	96,  // 80: pontoon.meta.v1.Command.redeem_link:type_name -> pontoon.meta.v1.RedeemLink
-	97,  // 81: pontoon.meta.v1.Command.change_credentials:type_name -> pontoon.meta.v1.ChangeCredentials
-	98,  // 82: pontoon.meta.v1.Command.use_code:type_name -> pontoon.meta.v1.UseCode
-	99,  // 83: pontoon.meta.v1.Command.reseal_users:type_name -> pontoon.meta.v1.ResealUsers
-	100, // 84: pontoon.meta.v1.Command.import_credentials:type_name -> pontoon.meta.v1.ImportCredentials
-	101, // 85: pontoon.meta.v1.Command.create_project:type_name -> pontoon.meta.v1.CreateProject
-	102, // 86: pontoon.meta.v1.Command.create_personal_project:type_name -> pontoon.meta.v1.CreatePersonalProject
-	103, // 87: pontoon.meta.v1.Command.update_project:type_name -> pontoon.meta.v1.UpdateProject
-	104, // 88: pontoon.meta.v1.Command.delete_project:type_name -> pontoon.meta.v1.DeleteProject
-	105, // 89: pontoon.meta.v1.Command.set_project_member:type_name -> pontoon.meta.v1.SetProjectMember
-	106, // 90: pontoon.meta.v1.Command.set_project_robot:type_name -> pontoon.meta.v1.SetProjectRobot
-	107, // 91: pontoon.meta.v1.Command.set_project_protection:type_name -> pontoon.meta.v1.SetProjectProtection
-	108, // 92: pontoon.meta.v1.Command.set_replica:type_name -> pontoon.meta.v1.SetReplica
-	109, // 93: pontoon.meta.v1.Command.note_replica:type_name -> pontoon.meta.v1.NoteReplica
-	110, // 94: pontoon.meta.v1.Command.approve_replica_deletions:type_name -> pontoon.meta.v1.ApproveReplicaDeletions
-	111, // 95: pontoon.meta.v1.Command.swap_stores:type_name -> pontoon.meta.v1.SwapStores
-	112, // 96: pontoon.meta.v1.Command.request_scrub:type_name -> pontoon.meta.v1.RequestScrub
-	113, // 97: pontoon.meta.v1.Command.note_scrub:type_name -> pontoon.meta.v1.NoteScrub
-	114, // 98: pontoon.meta.v1.Command.record_anomalies:type_name -> pontoon.meta.v1.RecordAnomalies
-	115, // 99: pontoon.meta.v1.Command.set_freeze:type_name -> pontoon.meta.v1.SetFreeze
-	116, // 100: pontoon.meta.v1.Command.promote_content:type_name -> pontoon.meta.v1.PromoteContent
-	117, // 101: pontoon.meta.v1.Command.create_webhook:type_name -> pontoon.meta.v1.CreateWebhook
-	118, // 102: pontoon.meta.v1.Command.remove_webhook:type_name -> pontoon.meta.v1.RemoveWebhook
-	119, // 103: pontoon.meta.v1.Command.resend_notices:type_name -> pontoon.meta.v1.ResendNotices
-	120, // 104: pontoon.meta.v1.Command.resume_webhooks:type_name -> pontoon.meta.v1.ResumeWebhooks
-	121, // 105: pontoon.meta.v1.Command.advance_webhooks:type_name -> pontoon.meta.v1.AdvanceWebhooks
-	122, // 106: pontoon.meta.v1.Command.update_webhook:type_name -> pontoon.meta.v1.UpdateWebhook
-	123, // 107: pontoon.meta.v1.Command.put_acme:type_name -> pontoon.meta.v1.PutAcme
-	124, // 108: pontoon.meta.v1.Command.renew_certificate:type_name -> pontoon.meta.v1.RenewCertificate
-	125, // 109: pontoon.meta.v1.Command.adopt_store:type_name -> pontoon.meta.v1.AdoptStore
-	126, // 110: pontoon.meta.v1.Command.note_verified:type_name -> pontoon.meta.v1.NoteVerified
-	127, // 111: pontoon.meta.v1.Command.decide_store:type_name -> pontoon.meta.v1.DecideStore
-	128, // 112: pontoon.meta.v1.Command.open_copies:type_name -> pontoon.meta.v1.OpenCopies
-	129, // 113: pontoon.meta.v1.Command.commit_copies:type_name -> pontoon.meta.v1.CommitCopies
-	130, // 114: pontoon.meta.v1.Command.put_remote:type_name -> pontoon.meta.v1.PutRemote
-	131, // 115: pontoon.meta.v1.Command.remove_remote:type_name -> pontoon.meta.v1.RemoveRemote
-	132, // 116: pontoon.meta.v1.Command.reseal_remote:type_name -> pontoon.meta.v1.ResealRemote
-	133, // 117: pontoon.meta.v1.Command.adopt_content:type_name -> pontoon.meta.v1.AdoptContent
-	134, // 118: pontoon.meta.v1.Command.regain_blobs:type_name -> pontoon.meta.v1.RegainBlobs
-	135, // 119: pontoon.meta.v1.Command.set_proxy:type_name -> pontoon.meta.v1.SetProxy
-	136, // 120: pontoon.meta.v1.Command.remove_proxy:type_name -> pontoon.meta.v1.RemoveProxy
-	137, // 121: pontoon.meta.v1.Command.follow_tag:type_name -> pontoon.meta.v1.FollowTag
-	138, // 122: pontoon.meta.v1.Command.evict_image:type_name -> pontoon.meta.v1.EvictImage
-	139, // 123: pontoon.meta.v1.Command.admit_image:type_name -> pontoon.meta.v1.AdmitImage
-	140, // 124: pontoon.meta.v1.Command.release_image:type_name -> pontoon.meta.v1.ReleaseImage
-	141, // 125: pontoon.meta.v1.Command.note_upstream_tag:type_name -> pontoon.meta.v1.NoteUpstreamTag
-	142, // 126: pontoon.meta.v1.Command.create_mirror:type_name -> pontoon.meta.v1.CreateMirror
-	143, // 127: pontoon.meta.v1.Command.remove_mirror:type_name -> pontoon.meta.v1.RemoveMirror
-	144, // 128: pontoon.meta.v1.Command.steer_mirror:type_name -> pontoon.meta.v1.SteerMirror
-	145, // 129: pontoon.meta.v1.Command.advance_mirror:type_name -> pontoon.meta.v1.AdvanceMirror
-	146, // 130: pontoon.meta.v1.Command.save_mirror_upload:type_name -> pontoon.meta.v1.SaveMirrorUpload
-	147, // 131: pontoon.meta.v1.Command.update_mirror:type_name -> pontoon.meta.v1.UpdateMirror
-	148, // 132: pontoon.meta.v1.Command.set_verdict_policy:type_name -> pontoon.meta.v1.SetVerdictPolicy
-	149, // 133: pontoon.meta.v1.Command.put_verdict:type_name -> pontoon.meta.v1.PutVerdict
-	150, // 134: pontoon.meta.v1.Command.want_examinations:type_name -> pontoon.meta.v1.WantExaminations
-	151, // 135: pontoon.meta.v1.Command.set_revocation:type_name -> pontoon.meta.v1.SetRevocation
-	152, // 136: pontoon.meta.v1.Command.set_scanners:type_name -> pontoon.meta.v1.SetScanners
-	153, // 137: pontoon.meta.v1.Command.put_report:type_name -> pontoon.meta.v1.PutReport
-	154, // 138: pontoon.meta.v1.Command.put_package_list:type_name -> pontoon.meta.v1.PutPackageList
-	155, // 139: pontoon.meta.v1.Command.put_advisories:type_name -> pontoon.meta.v1.PutAdvisories
-	156, // 140: pontoon.meta.v1.Command.set_exemption:type_name -> pontoon.meta.v1.SetExemption
-	157, // 141: pontoon.meta.v1.Command.set_project_policy:type_name -> pontoon.meta.v1.SetProjectPolicy
-	158, // 142: pontoon.meta.v1.Command.put_ticket:type_name -> pontoon.meta.v1.PutTicket
-	159, // 143: pontoon.meta.v1.Command.request_scan:type_name -> pontoon.meta.v1.RequestScan
-	160, // 144: pontoon.meta.v1.Command.finish_scan:type_name -> pontoon.meta.v1.FinishScan
-	161, // 145: pontoon.meta.v1.Command.set_description:type_name -> pontoon.meta.v1.SetDescription
-	162, // 146: pontoon.meta.v1.Command.measure_day:type_name -> pontoon.meta.v1.MeasureDay
-	163, // 147: pontoon.meta.v1.Command.hand_over:type_name -> pontoon.meta.v1.HandOver
-	164, // 148: pontoon.meta.v1.Command.remove_roles:type_name -> pontoon.meta.v1.RemoveRoles
-	165, // 149: pontoon.meta.v1.Command.record_upstream:type_name -> pontoon.meta.v1.RecordUpstream
-	2,   // 150: pontoon.meta.v1.Command.change_objects:type_name -> pontoon.meta.v1.ChangeObjects
-	166, // 151: pontoon.meta.v1.Command.save_layer_checkpoint:type_name -> pontoon.meta.v1.SaveLayerCheckpoint
-	3,   // 152: pontoon.meta.v1.ChangeObjects.steps:type_name -> pontoon.meta.v1.ObjectStep
-	167, // 153: pontoon.meta.v1.ObjectStep.claims:type_name -> pontoon.meta.v1.ObjectClaim
-	1,   // 154: pontoon.meta.v1.ObjectStep.commands:type_name -> pontoon.meta.v1.Command
-	5,   // 155: pontoon.meta.v1.Envelope.actor:type_name -> pontoon.meta.v1.Actor
-	7,   // 156: pontoon.meta.v1.Envelope.origin:type_name -> pontoon.meta.v1.Origin
-	168, // 157: pontoon.meta.v1.Envelope.provenance:type_name -> pontoon.meta.v1.Provenance
-	169, // 158: pontoon.meta.v1.Envelope.push_time:type_name -> pontoon.meta.v1.PushTime
-	6,   // 159: pontoon.meta.v1.Actor.grants:type_name -> pontoon.meta.v1.Grant
-	170, // 160: pontoon.meta.v1.Result.refusal:type_name -> pontoon.meta.v1.Refusal
-	9,   // 161: pontoon.meta.v1.Result.upload:type_name -> pontoon.meta.v1.UploadResult
-	10,  // 162: pontoon.meta.v1.Result.blob:type_name -> pontoon.meta.v1.BlobResult
-	11,  // 163: pontoon.meta.v1.Result.manifest:type_name -> pontoon.meta.v1.ManifestResult
-	12,  // 164: pontoon.meta.v1.Result.lock:type_name -> pontoon.meta.v1.LockResult
-	13,  // 165: pontoon.meta.v1.Result.count:type_name -> pontoon.meta.v1.CountResult
-	171, // 166: pontoon.meta.v1.InitCluster.policy:type_name -> pontoon.meta.v1.Policy
-	92,  // 167: pontoon.meta.v1.InitCluster.user:type_name -> pontoon.meta.v1.CreateUser
-	172, // 168: pontoon.meta.v1.OpenTerm.settings:type_name -> pontoon.meta.v1.Settings
-	173, // 169: pontoon.meta.v1.PutNode.node:type_name -> pontoon.meta.v1.Node
-	174, // 170: pontoon.meta.v1.SaveUpload.parts:type_name -> pontoon.meta.v1.Part
-	175, // 171: pontoon.meta.v1.SaveUpload.pieces:type_name -> pontoon.meta.v1.Piece
-	25,  // 172: pontoon.meta.v1.SaveUpload.open:type_name -> pontoon.meta.v1.DeferredOpen
-	176, // 173: pontoon.meta.v1.SaveUpload.second:type_name -> pontoon.meta.v1.Upload
-	175, // 174: pontoon.meta.v1.CommitUpload.superseded:type_name -> pontoon.meta.v1.Piece
-	25,  // 175: pontoon.meta.v1.CommitUpload.open:type_name -> pontoon.meta.v1.DeferredOpen
-	24,  // 176: pontoon.meta.v1.PutManifest.upload:type_name -> pontoon.meta.v1.CommitUpload
-	177, // 177: pontoon.meta.v1.PutManifest.annotations:type_name -> pontoon.meta.v1.Annotation
-	33,  // 178: pontoon.meta.v1.PutManifest.condition:type_name -> pontoon.meta.v1.TagCondition
-	178, // 179: pontoon.meta.v1.PutManifest.nature:type_name -> pontoon.meta.v1.ManifestNature
-	33,  // 180: pontoon.meta.v1.DeleteTag.condition:type_name -> pontoon.meta.v1.TagCondition
-	179, // 181: pontoon.meta.v1.DeleteRepository.seen:type_name -> pontoon.meta.v1.Repository
-	38,  // 182: pontoon.meta.v1.AddPulls.pulls:type_name -> pontoon.meta.v1.PullCount
-	180, // 183: pontoon.meta.v1.BeginCycle.trigger:type_name -> pontoon.meta.v1.CycleTrigger
-	181, // 184: pontoon.meta.v1.AdvanceCycle.phase:type_name -> pontoon.meta.v1.CyclePhase
-	182, // 185: pontoon.meta.v1.AdvanceCycle.count:type_name -> pontoon.meta.v1.CycleCount
-	183, // 186: pontoon.meta.v1.AdvanceCycle.kept:type_name -> pontoon.meta.v1.CycleKept
-	184, // 187: pontoon.meta.v1.AdvanceCycle.outcome:type_name -> pontoon.meta.v1.CycleOutcome
-	55,  // 188: pontoon.meta.v1.LinkManifests.manifests:type_name -> pontoon.meta.v1.OptionalBlobs
-	189, // [189:189] is the sub-list for method output_type
-	189, // [189:189] is the sub-list for method input_type
-	189, // [189:189] is the sub-list for extension type_name
-	189, // [189:189] is the sub-list for extension extendee
-	0,   // [0:189] is the sub-list for field type_name
+	19,  // 39: pontoon.meta.v1.Command.record_copy_revocations:type_name -> pontoon.meta.v1.RecordCopyRevocations
+	45,  // 40: pontoon.meta.v1.Command.request_cycle:type_name -> pontoon.meta.v1.RequestCycle
+	46,  // 41: pontoon.meta.v1.Command.begin_cycle:type_name -> pontoon.meta.v1.BeginCycle
+	47,  // 42: pontoon.meta.v1.Command.advance_cycle:type_name -> pontoon.meta.v1.AdvanceCycle
+	48,  // 43: pontoon.meta.v1.Command.condemn_blobs:type_name -> pontoon.meta.v1.CondemnBlobs
+	49,  // 44: pontoon.meta.v1.Command.delete_untagged:type_name -> pontoon.meta.v1.DeleteUntagged
+	50,  // 45: pontoon.meta.v1.Command.forget_keys:type_name -> pontoon.meta.v1.ForgetKeys
+	51,  // 46: pontoon.meta.v1.Command.open_backup:type_name -> pontoon.meta.v1.OpenBackup
+	52,  // 47: pontoon.meta.v1.Command.complete_backup:type_name -> pontoon.meta.v1.CompleteBackup
+	53,  // 48: pontoon.meta.v1.Command.retire_backup:type_name -> pontoon.meta.v1.RetireBackup
+	54,  // 49: pontoon.meta.v1.Command.forget_backup:type_name -> pontoon.meta.v1.ForgetBackup
+	55,  // 50: pontoon.meta.v1.Command.link_manifests:type_name -> pontoon.meta.v1.LinkManifests
+	69,  // 51: pontoon.meta.v1.Command.apply_policy:type_name -> pontoon.meta.v1.ApplyPolicy
+	70,  // 52: pontoon.meta.v1.Command.issue_secret:type_name -> pontoon.meta.v1.IssueSecret
+	71,  // 53: pontoon.meta.v1.Command.revoke_secret:type_name -> pontoon.meta.v1.RevokeSecret
+	72,  // 54: pontoon.meta.v1.Command.disable_subject:type_name -> pontoon.meta.v1.DisableSubject
+	73,  // 55: pontoon.meta.v1.Command.note_password:type_name -> pontoon.meta.v1.NotePassword
+	74,  // 56: pontoon.meta.v1.Command.note_uses:type_name -> pontoon.meta.v1.NoteUses
+	57,  // 57: pontoon.meta.v1.Command.move_cursor:type_name -> pontoon.meta.v1.MoveCursor
+	58,  // 58: pontoon.meta.v1.Command.keep_audit:type_name -> pontoon.meta.v1.KeepAudit
+	75,  // 59: pontoon.meta.v1.Command.restore_content:type_name -> pontoon.meta.v1.RestoreContent
+	76,  // 60: pontoon.meta.v1.Command.restore_repository:type_name -> pontoon.meta.v1.RestoreRepository
+	77,  // 61: pontoon.meta.v1.Command.empty_trash:type_name -> pontoon.meta.v1.EmptyTrash
+	78,  // 62: pontoon.meta.v1.Command.tidy:type_name -> pontoon.meta.v1.Tidy
+	79,  // 63: pontoon.meta.v1.Command.set_retention:type_name -> pontoon.meta.v1.SetRetention
+	80,  // 64: pontoon.meta.v1.Command.begin_run:type_name -> pontoon.meta.v1.BeginRun
+	81,  // 65: pontoon.meta.v1.Command.expire_tags:type_name -> pontoon.meta.v1.ExpireTags
+	82,  // 66: pontoon.meta.v1.Command.end_run:type_name -> pontoon.meta.v1.EndRun
+	83,  // 67: pontoon.meta.v1.Command.set_quota:type_name -> pontoon.meta.v1.SetQuota
+	84,  // 68: pontoon.meta.v1.Command.set_pin:type_name -> pontoon.meta.v1.SetPin
+	85,  // 69: pontoon.meta.v1.Command.note_account:type_name -> pontoon.meta.v1.NoteAccount
+	86,  // 70: pontoon.meta.v1.Command.forget_account:type_name -> pontoon.meta.v1.ForgetAccount
+	87,  // 71: pontoon.meta.v1.Command.confirm_accounts:type_name -> pontoon.meta.v1.ConfirmAccounts
+	88,  // 72: pontoon.meta.v1.Command.move_users:type_name -> pontoon.meta.v1.MoveUsers
+	89,  // 73: pontoon.meta.v1.Command.trade_token:type_name -> pontoon.meta.v1.TradeToken
+	90,  // 74: pontoon.meta.v1.Command.swap_failed_binds:type_name -> pontoon.meta.v1.SwapFailedBinds
+	91,  // 75: pontoon.meta.v1.Command.open_session:type_name -> pontoon.meta.v1.OpenSession
+	92,  // 76: pontoon.meta.v1.Command.end_session:type_name -> pontoon.meta.v1.EndSession
+	93,  // 77: pontoon.meta.v1.Command.create_user:type_name -> pontoon.meta.v1.CreateUser
+	94,  // 78: pontoon.meta.v1.Command.import_users:type_name -> pontoon.meta.v1.ImportUsers
+	95,  // 79: pontoon.meta.v1.Command.update_user:type_name -> pontoon.meta.v1.UpdateUser
+	96,  // 80: pontoon.meta.v1.Command.delete_user:type_name -> pontoon.meta.v1.DeleteUser
+	97,  // 81: pontoon.meta.v1.Command.redeem_link:type_name -> pontoon.meta.v1.RedeemLink
+	98,  // 82: pontoon.meta.v1.Command.change_credentials:type_name -> pontoon.meta.v1.ChangeCredentials
+	99,  // 83: pontoon.meta.v1.Command.use_code:type_name -> pontoon.meta.v1.UseCode
+	100, // 84: pontoon.meta.v1.Command.reseal_users:type_name -> pontoon.meta.v1.ResealUsers
+	101, // 85: pontoon.meta.v1.Command.import_credentials:type_name -> pontoon.meta.v1.ImportCredentials
+	102, // 86: pontoon.meta.v1.Command.create_project:type_name -> pontoon.meta.v1.CreateProject
+	103, // 87: pontoon.meta.v1.Command.create_personal_project:type_name -> pontoon.meta.v1.CreatePersonalProject
+	104, // 88: pontoon.meta.v1.Command.update_project:type_name -> pontoon.meta.v1.UpdateProject
+	105, // 89: pontoon.meta.v1.Command.delete_project:type_name -> pontoon.meta.v1.DeleteProject
+	106, // 90: pontoon.meta.v1.Command.set_project_member:type_name -> pontoon.meta.v1.SetProjectMember
+	107, // 91: pontoon.meta.v1.Command.set_project_robot:type_name -> pontoon.meta.v1.SetProjectRobot
+	108, // 92: pontoon.meta.v1.Command.set_project_protection:type_name -> pontoon.meta.v1.SetProjectProtection
+	109, // 93: pontoon.meta.v1.Command.set_replica:type_name -> pontoon.meta.v1.SetReplica
+	110, // 94: pontoon.meta.v1.Command.note_replica:type_name -> pontoon.meta.v1.NoteReplica
+	111, // 95: pontoon.meta.v1.Command.approve_replica_deletions:type_name -> pontoon.meta.v1.ApproveReplicaDeletions
+	112, // 96: pontoon.meta.v1.Command.swap_stores:type_name -> pontoon.meta.v1.SwapStores
+	113, // 97: pontoon.meta.v1.Command.request_scrub:type_name -> pontoon.meta.v1.RequestScrub
+	114, // 98: pontoon.meta.v1.Command.note_scrub:type_name -> pontoon.meta.v1.NoteScrub
+	115, // 99: pontoon.meta.v1.Command.record_anomalies:type_name -> pontoon.meta.v1.RecordAnomalies
+	116, // 100: pontoon.meta.v1.Command.set_freeze:type_name -> pontoon.meta.v1.SetFreeze
+	117, // 101: pontoon.meta.v1.Command.promote_content:type_name -> pontoon.meta.v1.PromoteContent
+	118, // 102: pontoon.meta.v1.Command.create_webhook:type_name -> pontoon.meta.v1.CreateWebhook
+	119, // 103: pontoon.meta.v1.Command.remove_webhook:type_name -> pontoon.meta.v1.RemoveWebhook
+	120, // 104: pontoon.meta.v1.Command.resend_notices:type_name -> pontoon.meta.v1.ResendNotices
+	121, // 105: pontoon.meta.v1.Command.resume_webhooks:type_name -> pontoon.meta.v1.ResumeWebhooks
+	122, // 106: pontoon.meta.v1.Command.advance_webhooks:type_name -> pontoon.meta.v1.AdvanceWebhooks
+	123, // 107: pontoon.meta.v1.Command.update_webhook:type_name -> pontoon.meta.v1.UpdateWebhook
+	124, // 108: pontoon.meta.v1.Command.put_acme:type_name -> pontoon.meta.v1.PutAcme
+	125, // 109: pontoon.meta.v1.Command.renew_certificate:type_name -> pontoon.meta.v1.RenewCertificate
+	126, // 110: pontoon.meta.v1.Command.adopt_store:type_name -> pontoon.meta.v1.AdoptStore
+	127, // 111: pontoon.meta.v1.Command.note_verified:type_name -> pontoon.meta.v1.NoteVerified
+	128, // 112: pontoon.meta.v1.Command.decide_store:type_name -> pontoon.meta.v1.DecideStore
+	129, // 113: pontoon.meta.v1.Command.open_copies:type_name -> pontoon.meta.v1.OpenCopies
+	130, // 114: pontoon.meta.v1.Command.commit_copies:type_name -> pontoon.meta.v1.CommitCopies
+	131, // 115: pontoon.meta.v1.Command.put_remote:type_name -> pontoon.meta.v1.PutRemote
+	132, // 116: pontoon.meta.v1.Command.remove_remote:type_name -> pontoon.meta.v1.RemoveRemote
+	133, // 117: pontoon.meta.v1.Command.reseal_remote:type_name -> pontoon.meta.v1.ResealRemote
+	134, // 118: pontoon.meta.v1.Command.adopt_content:type_name -> pontoon.meta.v1.AdoptContent
+	135, // 119: pontoon.meta.v1.Command.regain_blobs:type_name -> pontoon.meta.v1.RegainBlobs
+	136, // 120: pontoon.meta.v1.Command.set_proxy:type_name -> pontoon.meta.v1.SetProxy
+	137, // 121: pontoon.meta.v1.Command.remove_proxy:type_name -> pontoon.meta.v1.RemoveProxy
+	138, // 122: pontoon.meta.v1.Command.follow_tag:type_name -> pontoon.meta.v1.FollowTag
+	139, // 123: pontoon.meta.v1.Command.evict_image:type_name -> pontoon.meta.v1.EvictImage
+	140, // 124: pontoon.meta.v1.Command.admit_image:type_name -> pontoon.meta.v1.AdmitImage
+	141, // 125: pontoon.meta.v1.Command.release_image:type_name -> pontoon.meta.v1.ReleaseImage
+	142, // 126: pontoon.meta.v1.Command.note_upstream_tag:type_name -> pontoon.meta.v1.NoteUpstreamTag
+	143, // 127: pontoon.meta.v1.Command.create_mirror:type_name -> pontoon.meta.v1.CreateMirror
+	144, // 128: pontoon.meta.v1.Command.remove_mirror:type_name -> pontoon.meta.v1.RemoveMirror
+	145, // 129: pontoon.meta.v1.Command.steer_mirror:type_name -> pontoon.meta.v1.SteerMirror
+	146, // 130: pontoon.meta.v1.Command.advance_mirror:type_name -> pontoon.meta.v1.AdvanceMirror
+	147, // 131: pontoon.meta.v1.Command.save_mirror_upload:type_name -> pontoon.meta.v1.SaveMirrorUpload
+	148, // 132: pontoon.meta.v1.Command.update_mirror:type_name -> pontoon.meta.v1.UpdateMirror
+	149, // 133: pontoon.meta.v1.Command.set_verdict_policy:type_name -> pontoon.meta.v1.SetVerdictPolicy
+	150, // 134: pontoon.meta.v1.Command.put_verdict:type_name -> pontoon.meta.v1.PutVerdict
+	151, // 135: pontoon.meta.v1.Command.want_examinations:type_name -> pontoon.meta.v1.WantExaminations
+	152, // 136: pontoon.meta.v1.Command.set_revocation:type_name -> pontoon.meta.v1.SetRevocation
+	153, // 137: pontoon.meta.v1.Command.set_scanners:type_name -> pontoon.meta.v1.SetScanners
+	154, // 138: pontoon.meta.v1.Command.put_report:type_name -> pontoon.meta.v1.PutReport
+	155, // 139: pontoon.meta.v1.Command.put_package_list:type_name -> pontoon.meta.v1.PutPackageList
+	156, // 140: pontoon.meta.v1.Command.put_advisories:type_name -> pontoon.meta.v1.PutAdvisories
+	157, // 141: pontoon.meta.v1.Command.set_exemption:type_name -> pontoon.meta.v1.SetExemption
+	158, // 142: pontoon.meta.v1.Command.set_project_policy:type_name -> pontoon.meta.v1.SetProjectPolicy
+	159, // 143: pontoon.meta.v1.Command.put_ticket:type_name -> pontoon.meta.v1.PutTicket
+	160, // 144: pontoon.meta.v1.Command.request_scan:type_name -> pontoon.meta.v1.RequestScan
+	161, // 145: pontoon.meta.v1.Command.finish_scan:type_name -> pontoon.meta.v1.FinishScan
+	162, // 146: pontoon.meta.v1.Command.set_description:type_name -> pontoon.meta.v1.SetDescription
+	163, // 147: pontoon.meta.v1.Command.measure_day:type_name -> pontoon.meta.v1.MeasureDay
+	164, // 148: pontoon.meta.v1.Command.hand_over:type_name -> pontoon.meta.v1.HandOver
+	165, // 149: pontoon.meta.v1.Command.remove_roles:type_name -> pontoon.meta.v1.RemoveRoles
+	166, // 150: pontoon.meta.v1.Command.record_upstream:type_name -> pontoon.meta.v1.RecordUpstream
+	2,   // 151: pontoon.meta.v1.Command.change_objects:type_name -> pontoon.meta.v1.ChangeObjects
+	167, // 152: pontoon.meta.v1.Command.save_layer_checkpoint:type_name -> pontoon.meta.v1.SaveLayerCheckpoint
+	3,   // 153: pontoon.meta.v1.ChangeObjects.steps:type_name -> pontoon.meta.v1.ObjectStep
+	168, // 154: pontoon.meta.v1.ObjectStep.claims:type_name -> pontoon.meta.v1.ObjectClaim
+	1,   // 155: pontoon.meta.v1.ObjectStep.commands:type_name -> pontoon.meta.v1.Command
+	5,   // 156: pontoon.meta.v1.Envelope.actor:type_name -> pontoon.meta.v1.Actor
+	7,   // 157: pontoon.meta.v1.Envelope.origin:type_name -> pontoon.meta.v1.Origin
+	169, // 158: pontoon.meta.v1.Envelope.provenance:type_name -> pontoon.meta.v1.Provenance
+	170, // 159: pontoon.meta.v1.Envelope.push_time:type_name -> pontoon.meta.v1.PushTime
+	6,   // 160: pontoon.meta.v1.Actor.grants:type_name -> pontoon.meta.v1.Grant
+	171, // 161: pontoon.meta.v1.Result.refusal:type_name -> pontoon.meta.v1.Refusal
+	9,   // 162: pontoon.meta.v1.Result.upload:type_name -> pontoon.meta.v1.UploadResult
+	10,  // 163: pontoon.meta.v1.Result.blob:type_name -> pontoon.meta.v1.BlobResult
+	11,  // 164: pontoon.meta.v1.Result.manifest:type_name -> pontoon.meta.v1.ManifestResult
+	12,  // 165: pontoon.meta.v1.Result.lock:type_name -> pontoon.meta.v1.LockResult
+	13,  // 166: pontoon.meta.v1.Result.count:type_name -> pontoon.meta.v1.CountResult
+	172, // 167: pontoon.meta.v1.InitCluster.policy:type_name -> pontoon.meta.v1.Policy
+	93,  // 168: pontoon.meta.v1.InitCluster.user:type_name -> pontoon.meta.v1.CreateUser
+	173, // 169: pontoon.meta.v1.OpenTerm.settings:type_name -> pontoon.meta.v1.Settings
+	174, // 170: pontoon.meta.v1.RecordCopyRevocations.revocations:type_name -> pontoon.meta.v1.CopyRevocation
+	175, // 171: pontoon.meta.v1.PutNode.node:type_name -> pontoon.meta.v1.Node
+	176, // 172: pontoon.meta.v1.SaveUpload.parts:type_name -> pontoon.meta.v1.Part
+	177, // 173: pontoon.meta.v1.SaveUpload.pieces:type_name -> pontoon.meta.v1.Piece
+	26,  // 174: pontoon.meta.v1.SaveUpload.open:type_name -> pontoon.meta.v1.DeferredOpen
+	178, // 175: pontoon.meta.v1.SaveUpload.second:type_name -> pontoon.meta.v1.Upload
+	177, // 176: pontoon.meta.v1.CommitUpload.superseded:type_name -> pontoon.meta.v1.Piece
+	26,  // 177: pontoon.meta.v1.CommitUpload.open:type_name -> pontoon.meta.v1.DeferredOpen
+	25,  // 178: pontoon.meta.v1.PutManifest.upload:type_name -> pontoon.meta.v1.CommitUpload
+	179, // 179: pontoon.meta.v1.PutManifest.annotations:type_name -> pontoon.meta.v1.Annotation
+	34,  // 180: pontoon.meta.v1.PutManifest.condition:type_name -> pontoon.meta.v1.TagCondition
+	180, // 181: pontoon.meta.v1.PutManifest.nature:type_name -> pontoon.meta.v1.ManifestNature
+	34,  // 182: pontoon.meta.v1.DeleteTag.condition:type_name -> pontoon.meta.v1.TagCondition
+	181, // 183: pontoon.meta.v1.DeleteRepository.seen:type_name -> pontoon.meta.v1.Repository
+	39,  // 184: pontoon.meta.v1.AddPulls.pulls:type_name -> pontoon.meta.v1.PullCount
+	182, // 185: pontoon.meta.v1.BeginCycle.trigger:type_name -> pontoon.meta.v1.CycleTrigger
+	183, // 186: pontoon.meta.v1.AdvanceCycle.phase:type_name -> pontoon.meta.v1.CyclePhase
+	184, // 187: pontoon.meta.v1.AdvanceCycle.count:type_name -> pontoon.meta.v1.CycleCount
+	185, // 188: pontoon.meta.v1.AdvanceCycle.kept:type_name -> pontoon.meta.v1.CycleKept
+	186, // 189: pontoon.meta.v1.AdvanceCycle.outcome:type_name -> pontoon.meta.v1.CycleOutcome
+	56,  // 190: pontoon.meta.v1.LinkManifests.manifests:type_name -> pontoon.meta.v1.OptionalBlobs
+	191, // [191:191] is the sub-list for method output_type
+	191, // [191:191] is the sub-list for method input_type
+	191, // [191:191] is the sub-list for extension type_name
+	191, // [191:191] is the sub-list for extension extendee
+	0,   // [0:191] is the sub-list for field type_name
 }
 
 func init() { file_pontoon_meta_v1_command_proto_init() }
@@ -7597,6 +7665,7 @@ func file_pontoon_meta_v1_command_proto_init() {
 		(*Command_TrimEvents)(nil),
 		(*Command_RaiseVersion)(nil),
 		(*Command_RaiseIncarnation)(nil),
+		(*Command_RecordCopyRevocations)(nil),
 		(*Command_RequestCycle)(nil),
 		(*Command_BeginCycle)(nil),
 		(*Command_AdvanceCycle)(nil),
@@ -7725,7 +7794,7 @@ func file_pontoon_meta_v1_command_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pontoon_meta_v1_command_proto_rawDesc), len(file_pontoon_meta_v1_command_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   58,
+			NumMessages:   59,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -854,8 +854,10 @@ type ResumeWebhooks struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// If set, the command also ends the pause of an outdated cluster. The cluster continues as this incarnation and life, so
 	// that its backups are separate from the newer ones. Since version 11.
-	Incarnation   uint64 `protobuf:"varint,480,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
-	Life          string `protobuf:"bytes,481,opt,name=life,proto3" json:"life,omitempty"`
+	Incarnation uint64 `protobuf:"varint,480,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
+	Life        string `protobuf:"bytes,481,opt,name=life,proto3" json:"life,omitempty"`
+	// The revocations of copies that the operator has repeated, or whose loss the operator accepts. Since version 12.
+	Accepted      []*CopyRevocation `protobuf:"bytes,482,rep,name=accepted,proto3" json:"accepted,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -902,6 +904,13 @@ func (x *ResumeWebhooks) GetLife() string {
 		return x.Life
 	}
 	return ""
+}
+
+func (x *ResumeWebhooks) GetAccepted() []*CopyRevocation {
+	if x != nil {
+		return x.Accepted
+	}
+	return nil
 }
 
 // AdvanceWebhooks records the leader's progress for several webhooks. Deleted webhooks are skipped.
@@ -1271,10 +1280,11 @@ const file_pontoon_meta_v1_webhook_proto_rawDesc = "" +
 	"\rResendNotices\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x10\n" +
 	"\x03ids\x18\x02 \x03(\tR\x03ids\x12\x12\n" +
-	"\x04drop\x18\x03 \x01(\bR\x04drop\"H\n" +
+	"\x04drop\x18\x03 \x01(\bR\x04drop\"\x86\x01\n" +
 	"\x0eResumeWebhooks\x12!\n" +
 	"\vincarnation\x18\xe0\x03 \x01(\x04R\vincarnation\x12\x13\n" +
-	"\x04life\x18\xe1\x03 \x01(\tR\x04life\"E\n" +
+	"\x04life\x18\xe1\x03 \x01(\tR\x04life\x12<\n" +
+	"\baccepted\x18\xe2\x03 \x03(\v2\x1f.pontoon.meta.v1.CopyRevocationR\baccepted\"E\n" +
 	"\x0fAdvanceWebhooks\x122\n" +
 	"\x05steps\x18\x01 \x03(\v2\x1c.pontoon.meta.v1.WebhookStepR\x05steps\"\xe7\x02\n" +
 	"\vWebhookStep\x12\x12\n" +
@@ -1338,6 +1348,7 @@ var file_pontoon_meta_v1_webhook_proto_goTypes = []any{
 	(*Limit)(nil),            // 17: pontoon.meta.v1.Limit
 	(*Cursor)(nil),           // 18: pontoon.meta.v1.Cursor
 	(*Event)(nil),            // 19: pontoon.meta.v1.Event
+	(*CopyRevocation)(nil),   // 20: pontoon.meta.v1.CopyRevocation
 }
 var file_pontoon_meta_v1_webhook_proto_depIdxs = []int32{
 	16, // 0: pontoon.meta.v1.Webhook.created:type_name -> pontoon.meta.v1.Stamp
@@ -1352,17 +1363,18 @@ var file_pontoon_meta_v1_webhook_proto_depIdxs = []int32{
 	5,  // 9: pontoon.meta.v1.SetAside.notice:type_name -> pontoon.meta.v1.Notice
 	0,  // 10: pontoon.meta.v1.CreateWebhook.webhook:type_name -> pontoon.meta.v1.Webhook
 	0,  // 11: pontoon.meta.v1.UpdateWebhook.webhook:type_name -> pontoon.meta.v1.Webhook
-	13, // 12: pontoon.meta.v1.AdvanceWebhooks.steps:type_name -> pontoon.meta.v1.WebhookStep
-	18, // 13: pontoon.meta.v1.WebhookStep.cursor:type_name -> pontoon.meta.v1.Cursor
-	3,  // 14: pontoon.meta.v1.WebhookStep.progress:type_name -> pontoon.meta.v1.WebhookProgress
-	6,  // 15: pontoon.meta.v1.WebhookStep.set_aside:type_name -> pontoon.meta.v1.SetAside
-	15, // 16: pontoon.meta.v1.WebhookStep.deliveries:type_name -> pontoon.meta.v1.Delivery
-	15, // 17: pontoon.meta.v1.RecentDeliveries.deliveries:type_name -> pontoon.meta.v1.Delivery
-	18, // [18:18] is the sub-list for method output_type
-	18, // [18:18] is the sub-list for method input_type
-	18, // [18:18] is the sub-list for extension type_name
-	18, // [18:18] is the sub-list for extension extendee
-	0,  // [0:18] is the sub-list for field type_name
+	20, // 12: pontoon.meta.v1.ResumeWebhooks.accepted:type_name -> pontoon.meta.v1.CopyRevocation
+	13, // 13: pontoon.meta.v1.AdvanceWebhooks.steps:type_name -> pontoon.meta.v1.WebhookStep
+	18, // 14: pontoon.meta.v1.WebhookStep.cursor:type_name -> pontoon.meta.v1.Cursor
+	3,  // 15: pontoon.meta.v1.WebhookStep.progress:type_name -> pontoon.meta.v1.WebhookProgress
+	6,  // 16: pontoon.meta.v1.WebhookStep.set_aside:type_name -> pontoon.meta.v1.SetAside
+	15, // 17: pontoon.meta.v1.WebhookStep.deliveries:type_name -> pontoon.meta.v1.Delivery
+	15, // 18: pontoon.meta.v1.RecentDeliveries.deliveries:type_name -> pontoon.meta.v1.Delivery
+	19, // [19:19] is the sub-list for method output_type
+	19, // [19:19] is the sub-list for method input_type
+	19, // [19:19] is the sub-list for extension type_name
+	19, // [19:19] is the sub-list for extension extendee
+	0,  // [0:19] is the sub-list for field type_name
 }
 
 func init() { file_pontoon_meta_v1_webhook_proto_init() }

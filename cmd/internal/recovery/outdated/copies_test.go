@@ -6,37 +6,58 @@ import (
 	"iter"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/pontoon-registry/pontoon/blobs"
 	"github.com/pontoon-registry/pontoon/cmd/internal/recovery/succession"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-func TestRecentRevocationsOfCopiesAreReported(t *testing.T) {
-	daysAgo := func(n int) int64 { return time.Now().AddDate(0, 0, -n).UnixNano() }
+func TestRevocationsOfCopiesAreReportedUntilAccepted(t *testing.T) {
 	site := &metav1.Restored{ClusterId: "site", Incarnation: 2, Failover: true, Earlier: []*metav1.Restored{{ClusterId: "first"}}}
 	own := ownHistory{system: &metav1.System{ClusterId: "own", Life: "guest-a.b", Restored: site}}
-	own.Timelines = []succession.Timeline{{Previous: daysAgo(50), Moment: succession.Moment{Time: daysAgo(10)}}}
+	own.system.CopyRevocations = []*metav1.CopyRevocation{
+		{ClusterId: "accepted", WallTime: 20, Accepted: true}, {ClusterId: "again", WallTime: 19, Accepted: true},
+	}
 	for name, c := range map[string]struct {
 		cluster, source, life string
-		age                   int
 		want                  bool
 	}{
-		"restored":             {"copy", "own", "", 1, true},
-		"expired":              {"copy", "own", "", 60, false},
-		"during a long outage": {"copy", "own", "", 40, true},
-		"before a failover":    {"copy", "site", "", 1, true},
-		"before a restore":     {"copy", "first", "", 1, false},
-		"this cluster":         {"own", "site", "", 1, false},
-		"a guest":              {"own.guests", "site", "guest-a.guest-c", 1, true},
-		"a guest that it was":  {"own.guests", "site", "guest-a", 1, false},
-		"the site was a guest": {"site.guests", "first", "guest-d", 1, false},
-		"an unrelated guest":   {"other.guests", "", "guest-e", 1, false},
+		"restored":             {"copy", "own", "", true},
+		"accepted":             {"accepted", "own", "", false},
+		"after the acceptance": {"again", "own", "", true},
+		"before a failover":    {"copy", "site", "", true},
+		"before a restore":     {"copy", "first", "", false},
+		"this cluster":         {"own", "site", "", false},
+		"a guest":              {"own.guests", "site", "guest-a.guest-c", true},
+		"a guest that it was":  {"own.guests", "site", "guest-a", false},
+		"the site was a guest": {"site.guests", "first", "guest-d", false},
+		"an unrelated guest":   {"other.guests", "", "guest-e", false},
 	} {
-		h := head{cluster: c.cluster, Life: c.life, Incarnation: 2, Revoked: daysAgo(c.age), Restored: map[string]int64{c.source: 1}}
-		if got := own.reportsRevocationOf(h); got != c.want {
+		h := head{cluster: c.cluster, Life: c.life, Incarnation: 2, Revoked: 20, Restored: map[string]int64{c.source: 1}}
+		if got := own.copyRevocations([]head{h}); (len(got) == 1) != c.want {
 			t.Errorf("%s: got %v", name, got)
+		}
+	}
+}
+
+func TestADrillIsReportedOnlyIfItMayHaveReplacedTheCluster(t *testing.T) {
+	for name, c := range map[string]struct {
+		restored             int64
+		backupsOff, reported bool
+	}{
+		"next to the running cluster":   {50, false, false},
+		"next to the idle cluster":      {350, false, false},
+		"during an outage":              {150, false, true},
+		"production without backups":    {50, true, true},
+		"without backups, in an outage": {150, true, true},
+	} {
+		own := ownHistory{system: &metav1.System{ClusterId: "own", Incarnation: 1}, backupsOff: c.backupsOff}
+		own.Timelines = []succession.Timeline{{Previous: 100, Moment: succession.Moment{Time: 200}}}
+		own.Last.Time = 300
+		h := head{cluster: "copy", Incarnation: 2, Drill: true, Revoked: c.restored + 1, Restored: map[string]int64{"own": c.restored}}
+		reported, pauses := len(own.copyRevocations([]head{h})) == 1, own.missedRevocationOf(h)
+		if reported != c.reported || pauses {
+			t.Errorf("%s: reported is %v, and pauses is %v", name, reported, pauses)
 		}
 	}
 }
