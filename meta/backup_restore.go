@@ -270,6 +270,7 @@ func (r *restorer) copyNewestRanges() {
 		})
 	}
 	r.version = m.system.GetVersion()
+	r.system.CopyRevocations = m.system.GetCopyRevocations()
 	if settings := r.system.GetSettings(); settings != nil && r.version >= version12 {
 		copySafeguards(settings, m.system.GetSettings())
 	}

@@ -25,3 +25,12 @@ func TestAnAcceptanceCoversOnlyEarlierRevocationsOfACopy(t *testing.T) {
 		t.Errorf("above the limit: got %v", all)
 	}
 }
+
+func TestAPointInTimeRestoreKeepsTheRevocationsOfCopies(t *testing.T) {
+	s := newDirectoryStory(t)
+	earlier := s.backup()
+	s.accept(`record_copy_revocations {revocations {cluster_id: "copy" wall_time: 1}}`)
+	if all := s.restoredFrom(earlier, s.backup()).view().system.GetCopyRevocations(); len(all) != 1 {
+		t.Errorf("got %v", all)
+	}
+}

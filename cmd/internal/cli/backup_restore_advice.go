@@ -63,6 +63,9 @@ func joinAdvice(c *config.Config) string {
 		"Set cluster.join on this node to its own gossip address, and restart it.\n%s", c.SecretPath(), others)
 }
 
+// returnAdvice is needed because an original detects a copy's revocations only in a common store, and after finalization.
+const returnAdvice = "If you return to the old cluster, repeat this cluster's revocations there before clients connect."
+
 // ownershipAdvice says how the restored cluster takes over the store, and how to repeat the restore instead.
 func ownershipAdvice(c *config.Config, restored *restoredSnapshot) string {
 	if restored.ownsStore {
@@ -82,6 +85,7 @@ func ownershipAdvice(c *config.Config, restored *restoredSnapshot) string {
 		"%s\n"+
 		"Later, add --delete-epoch %s to delete the old cluster's unused objects. You cannot undo that.\n"+
 		"Wrong point in time? Stop the nodes, empty their data directories%s,\n"+
-		"and restore again with --cluster %s. Before step 3, that loses only the pushes and revocations since this restore.",
+		"and restore again with --cluster %s. Before step 3, that loses only the pushes and revocations since this restore.\n"+
+		returnAdvice,
 		command, restored.from.Epoch, except, restored.from.ClusterID)
 }

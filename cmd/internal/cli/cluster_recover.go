@@ -180,7 +180,8 @@ func (a *app) writeStepsAfterRecovery(c *config.Config, r *cluster.Recovery) err
 	} else if restored.GetPaused() {
 		take += " --from " + restored.GetClusterId()
 	}
-	_, _ = fmt.Fprintf(w, "\n%s\nUnless this is a drill, run after the start:\n  %s\n  pontoon cluster resume\n", reason, take)
+	_, _ = fmt.Fprintf(w, "\n%s\n%s\nUnless this is a drill, run after the start:\n  %s\n  pontoon cluster resume\n",
+		returnAdvice, reason, take)
 	if c.Replica.Configured() {
 		_, _ = fmt.Fprintln(w, "  pontoon storage claim-replica")
 	}

@@ -130,8 +130,12 @@ func (g *Guard) copyProblem(ctx context.Context) error {
 		return nil
 	}
 	err = fmt.Errorf("revoked credentials and permissions may work here, because this cluster lacks %s", describeCopyRevocations(missing))
-	advice := "if the copy replaces this cluster, stop these nodes. Otherwise repeat its revocations here, unless it was only a test, " +
+	advice := "if the copy replaces this cluster, stop these nodes. Otherwise find the revocations in its audit log, stop it, " +
+		"repeat them here unless they were only a test, " +
 		"and run `pontoon cluster resume --discard-newer`. See deploy/docs/reference/cluster-copies.md#canceled-restores"
+	if own.system.GetVersion() < versionOfTimelines {
+		advice += ". That command works once the upgrade is finalized"
+	}
 	if own.awaitsResume() {
 		advice = "in a drill, ignore this. Otherwise, resume the cluster first. Then, " + advice
 	}
