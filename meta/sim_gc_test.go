@@ -29,7 +29,7 @@ func TestNothingThatCountsIsLostWhateverTheInterleaving(t *testing.T) {
 		t.Skip("takes a quarter of a minute: make check has it")
 	}
 	seen := map[string]int{}
-	worlds, share := uint64(40), 1
+	worlds, share := uint64(48), 1
 	if os.Getenv("BRIEF") != "" { // as by make check
 		worlds, share = 12, 8
 	}
