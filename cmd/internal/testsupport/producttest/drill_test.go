@@ -123,6 +123,10 @@ func (d *drill) send(ctx context.Context, op model.Op) (values []string, err err
 
 // observe adds a local user and images, and records all images that can be pulled.
 func (d *drill) observe(ctx context.Context) error {
+	// An exemption that expired during the drill would deny an observed image.
+	for _, until := range d.model.Sites[0].Exemptions {
+		time.Sleep(until + time.Second - time.Since(d.started))
+	}
 	for _, op := range []model.Op{
 		{Kind: "create-user", User: model.Operator, Name: drillUser},
 		{Kind: "use-link", User: model.Anonymous, Name: drillUser, NewPassword: drillUser},
