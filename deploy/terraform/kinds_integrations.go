@@ -81,7 +81,7 @@ var mirrorKind = kind{
 		m := orNew(o.GetMirror())
 		r := orNew(m.GetRule())
 		o.Spec, m.Rule, m.Paused = &adminv1.Object_Mirror{Mirror: m}, r, orNew(m.Paused)
-		events := boolean("events", &r.Events, "Replicates after every push. Defaults to `true` if `source` is local.")
+		events := boolean("events", &r.Events, "Replicates each pushed tag. Defaults to `true` if `source` is local.")
 		events.derived = true
 		return []attribute{
 			objectName(o, "`PROJECT/NAME`, or `NAME` for a rule of `**`."),

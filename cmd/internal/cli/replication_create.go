@@ -27,7 +27,7 @@ func (mf *mirrorFlags) addTo(cmd *cobra.Command) {
 	f.StringSliceVar(&mf.tags, "tag", nil, "replicate only tags that match this `PATTERN`")
 	f.StringSliceVar(&mf.exceptTags, "except-tag", nil, "skip tags that match this `PATTERN`")
 	f.StringVar(&mf.schedule, "schedule", "", "when to compare all tags: a cron expression in UTC, or '@every 1h'")
-	f.BoolVar(&mf.noEvents, "no-events", false, "do not replicate after every push")
+	f.BoolVar(&mf.noEvents, "no-events", false, "do not replicate tags when they are pushed")
 	f.StringVar(&mf.overwrite, "overwrite", mf.overwrite, "when to overwrite a different tag at the target: always, never, "+
 		"or older (keep the tag if a Pontoon target received it later)")
 	f.BoolVar(&mf.deletes, "delete", false, "when a user deletes a tag here, also delete it at the target")
