@@ -37,7 +37,10 @@ func TestALostClusterIsRestoredFromItsBucket(t *testing.T) {
 func restoreLostCluster(t *testing.T, store harness.Store, during time.Duration) {
 	d := harness.NewCluster(t, store, harness.Options{ExtraYAML: archived, DrainDelay: "1s"})
 	d.Nodes[0].MustCLI("snapshot", "save")
-	l := &lostCluster{t: t, d: d, traffic: &loadgen.Traffic{URL: d.URL(), PushInterval: harness.FullOrBrief(50*time.Millisecond, 500*time.Millisecond)}}
+	// The checks pull each image up to seven times, so a long run limits the images of each pusher.
+	const maxImages = 600
+	interval := max(harness.FullOrBrief(50*time.Millisecond, 500*time.Millisecond), 2*during/maxImages)
+	l := &lostCluster{t: t, d: d, traffic: &loadgen.Traffic{URL: d.URL(), PushInterval: interval}}
 	deleted, point := l.load(during)
 
 	// First restore the earlier point in time on a separate node.
