@@ -11,6 +11,8 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"runtime/debug"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -63,11 +65,13 @@ func runScripts(t *testing.T, withS3OrMounts bool) {
 	testscript.Run(t, testscript.Params{
 		Files:               files,
 		RequireExplicitExec: true,
+		Condition:           scriptCondition,
 		Setup: func(env *testscript.Env) error {
 			env.Values[imagesKey{}] = map[scriptImage]*demo.Image{}
 			// Scripts start over a thousand short processes, which would each collect garbage and wake idle threads.
 			env.Setenv("GOMAXPROCS", "1")
 			env.Setenv("GOGC", "400")
+			env.Setenv("GORACE", "atexit_sleep_ms=0")
 			// No script needs the system's CA certificates, which are slow to load.
 			env.Setenv("SSL_CERT_FILE", os.DevNull)
 			env.Setenv("SSL_CERT_DIR", filepath.Join(env.WorkDir, "no-certificates"))
@@ -87,6 +91,15 @@ func runScripts(t *testing.T, withS3OrMounts bool) {
 			"replies":    replies,
 		},
 	})
+}
+
+// scriptCondition evaluates [race], which is true if the race detector is on.
+func scriptCondition(name string) (bool, error) {
+	if name != "race" {
+		return false, fmt.Errorf("unknown condition %q", name)
+	}
+	info, ok := debug.ReadBuildInfo()
+	return ok && slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"}), nil
 }
 
 // scriptTimeout limits every wait in a script.
