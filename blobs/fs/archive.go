@@ -13,16 +13,8 @@ import (
 	"path"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/pontoon-registry/pontoon/blobs"
-)
-
-const (
-	// archiveTempDir holds the temporary files of Archive.Put and Store.PutKey. No key or archive name starts with an underscore.
-	archiveTempDir = "_archive"
-	// staleTempAge is the age at which a temporary file is assumed to belong to a dead process.
-	staleTempAge = time.Hour
 )
 
 // Archive implements blobs.Archive. Each object is a plain file under the root, so that any tool can copy a backup.
@@ -46,12 +38,8 @@ func (a *Archive) Put(ctx context.Context, name string, body []byte) error {
 }
 
 func (a *Archive) put(name string, body []byte) (err error) {
-	if err := a.s.mkdir(archiveTempDir); err != nil {
-		return err
-	}
-	a.removeStaleTemps()
 	temp := archiveTempDir + "/" + rand.Text()
-	f, err := a.s.dir().OpenFile(temp, os.O_CREATE|os.O_EXCL|os.O_WRONLY, a.s.perm&0o666)
+	f, err := a.s.createTemp(temp)
 	if err != nil {
 		return err
 	}
@@ -77,19 +65,6 @@ func (a *Archive) put(name string, body []byte) (err error) {
 		}
 	}
 	return err
-}
-
-// removeStaleTemps removes the temporary files of processes that died during a Put.
-func (a *Archive) removeStaleTemps() {
-	names, err := a.s.readNames(archiveTempDir + "/")
-	if err != nil {
-		return // the next Put tries again
-	}
-	for _, name := range names {
-		if info, err := a.s.dir().Lstat(archiveTempDir + "/" + name); err == nil && time.Since(info.ModTime()) > staleTempAge {
-			_ = a.s.dir().Remove(archiveTempDir + "/" + name) // the next Put tries again
-		}
-	}
 }
 
 // Get implements blobs.Archive.

@@ -92,12 +92,8 @@ func (s *Store) appendKey(ctx context.Context, segment blobs.Segment, p *blobs.P
 
 // openTemp creates a temporary file, or reopens and locks that of the earlier segments.
 func (s *Store) openTemp(temp string, from blobs.Progress) (*os.File, error) {
-	if err := s.mkdir(archiveTempDir); err != nil {
-		return nil, translateError(err)
-	}
 	if from.MultipartID == "" {
-		s.Archive().removeStaleTemps()
-		f, err := s.dir().OpenFile(temp, os.O_CREATE|os.O_EXCL|os.O_WRONLY, s.perm&0o666)
+		f, err := s.createTemp(temp)
 		return f, translateError(err)
 	}
 	f, err := s.dir().OpenFile(temp, os.O_RDWR, 0)
