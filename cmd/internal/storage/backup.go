@@ -71,7 +71,7 @@ func (m *Member) openBackups(ctx context.Context, release string) error {
 		Release: release, Logger: m.log, Metrics: m.metrics, Now: m.faults.Now(),
 	}
 	if location.Archive != nil {
-		probed := &probedArchive{Archive: location.Archive, owns: m.Owner.checkOwnerWithAdvice, log: m.log}
+		probed := newProbedArchive(location.Archive, m.Owner.checkOwnerWithAdvice, m.log)
 		c.Archive, c.Owns = m.faults.Archive(m.Backups.decrypted(probed)), m.Owner.checkMayDelete
 		guarded := m.guardBackups(c.Archive)
 		c.Archive, c.Copies, c.IsGuest = guarded, guarded, guarded.IsGuest

@@ -7,7 +7,8 @@ import (
 	"iter"
 	"log/slog"
 	"strings"
-	"sync"
+
+	"golang.org/x/sync/semaphore"
 
 	"github.com/pontoon-registry/pontoon/blobs"
 	"github.com/pontoon-registry/pontoon/blobs/fs"
@@ -77,11 +78,15 @@ type probedArchive struct {
 	owns func(context.Context) error
 	log  *slog.Logger
 
-	// mu guards the fields below, and blocks writes while the probe runs.
-	mu               sync.Mutex
+	// probing guards the fields below, and blocks writes while the probe runs. A probe may retry, so a waiting write can be canceled.
+	probing          *semaphore.Weighted
 	probed, accepted bool
 	// overwrites is true if the location failed the probe.
 	overwrites bool
+}
+
+func newProbedArchive(archive blobs.Archive, owns func(context.Context) error, log *slog.Logger) *probedArchive {
+	return &probedArchive{Archive: archive, owns: owns, log: log, probing: semaphore.NewWeighted(1)}
 }
 
 // errNoConditionalWrites reports that the backup location does not support conditional writes.
@@ -106,8 +111,10 @@ func (p *probedArchive) Put(ctx context.Context, name string, body []byte) error
 
 // ensureAccepted returns no error if the object name may be written, and reports whether the location overwrites objects.
 func (p *probedArchive) ensureAccepted(ctx context.Context, name string) (overwrites bool, err error) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
+	if p.probing.Acquire(ctx, 1) != nil {
+		return false, fmt.Errorf("put %s: %w", name, context.Cause(ctx))
+	}
+	defer p.probing.Release(1)
 	if !p.probed {
 		err := owner.ProbeArchive(ctx, p.Archive)
 		if err != nil && !errors.Is(err, blobs.ErrUnsupported) {

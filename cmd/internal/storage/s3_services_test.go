@@ -339,11 +339,8 @@ func (w *bucketCluster) checkGC(guarded bool) {
 // checkBackups checks that a backup is written and then replaced by the next, or rejected unless guardable is set.
 func (w *bucketCluster) checkBackups(guardable bool) {
 	w.t.Helper()
-	archive := &probedArchive{
-		Archive: blobs.RetryArchive(w.s.Archive(), new(blobstest.Watch)),
-		owns:    func(ctx context.Context) error { return w.mark.Raise(ctx, 0) },
-		log:     w.logger(),
-	}
+	owns := func(ctx context.Context) error { return w.mark.Raise(ctx, 0) }
+	archive := newProbedArchive(blobs.RetryArchive(w.s.Archive(), new(blobstest.Watch)), owns, w.logger())
 	k, err := backup.New(backup.Config{Ledger: w.solo, Archive: archive, Owns: func(context.Context) error { return nil }, Schedule: "@every 1h", Keep: 1,
 		Release: "test", Logger: w.logger(), Metrics: metrics.New(), Now: w.now})
 	if err != nil {
@@ -392,11 +389,8 @@ func (h overwritingArchive) Put(ctx context.Context, name string, body []byte) e
 func TestArchiveWithoutConditionalWritesIsRejectedOnlyForNewCluster(t *testing.T) {
 	place := mem.New(0).Archive()
 	log := &syncedText{}
-	p := &probedArchive{
-		Archive: overwritingArchive{place},
-		owns:    func(context.Context) error { return owner.ErrNotOwner },
-		log:     slog.New(slog.NewTextHandler(log, nil)),
-	}
+	owns := func(context.Context) error { return owner.ErrNotOwner }
+	p := newProbedArchive(overwritingArchive{place}, owns, slog.New(slog.NewTextHandler(log, nil)))
 	const name = "pontoon-backup/one/a"
 	if err := p.Put(t.Context(), name, []byte("x")); !errors.Is(err, errNoConditionalWrites) {
 		t.Errorf("a new cluster: %v", err)
