@@ -210,9 +210,10 @@ func (l *collector) run(ctx context.Context) {
 		endpoints := l.workload.testbed.endpoints()
 		out, err := l.cycle(ctx, endpoints[i%len(endpoints)])
 		l.mu.Lock()
+		// While one region's store is down, the command fails, but the cycle still deletes in the other stores.
+		l.keys += harness.SumMatches(harness.DeletedKeysPattern, out)
 		if err == nil {
 			l.cycles++
-			l.keys += harness.SumMatches(harness.DeletedKeysPattern, out)
 		} else if ctx.Err() == nil {
 			l.failed[clienttools.LastLines([]byte(err.Error()), 1)]++
 		}
@@ -229,7 +230,7 @@ func (l *collector) cycle(ctx context.Context, d endpoint) (string, error) {
 	cmd.Stderr = &complaints
 	out, err := cmd.Output()
 	if err != nil {
-		return "", fmt.Errorf("%w: %s", err, complaints.String())
+		return string(out), fmt.Errorf("%w: %s", err, complaints.String())
 	}
 	return string(out), nil
 }
