@@ -65,12 +65,20 @@ func (f *findings) countCheck(rule string) {
 	f.judged[rule]++
 }
 
+// ruleTexts describes the invariants that the package check does not know.
+var ruleTexts = map[string]string{
+	"I15": "the replica restores each moment that it reported as complete",
+	"I21": "two regions have each layer of an acknowledged push",
+	"I22": "no region loses its copy of a needed layer",
+	"I23": "after each fault, every region has one voter again",
+}
+
 // observed returns how often each invariant was checked. Their violations are returned by violations.
 func (f *findings) observed() (all []check.Finding) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for rule, n := range f.judged {
-		all = append(all, check.Finding{Rule: rule, Judged: n})
+		all = append(all, check.Finding{Rule: rule, Text: ruleTexts[rule], Judged: n})
 	}
 	return all
 }
