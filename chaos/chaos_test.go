@@ -207,7 +207,10 @@ func (r *chaosRun) start() {
 		r.group.Go(func() { r.watchReplica(r.ctx) })
 	}
 	if hasRegionStores() {
-		r.group.Go(func() { r.watchCopies(r.ctx) })
+		// The copies are watched until the test ends, because the final checks also collect garbage.
+		var watching sync.WaitGroup
+		watching.Go(func() { r.watchCopies(r.t.Context()) })
+		r.t.Cleanup(watching.Wait)
 	}
 	r.group.Go(func() { r.epochs.rotate(r.ctx) })
 	r.sweeps.Go(r.epochs.checkEpochs)
