@@ -19,6 +19,7 @@ func (s *Store) createTemp(temp string) (*os.File, error) {
 	}
 	f, err := s.dir().OpenFile(temp, os.O_CREATE|os.O_EXCL|os.O_WRONLY, s.perm&0o666)
 	if err != nil {
+		s.removeTempsBefore(time.Now().Add(-staleTempAge)) // A stale file may have filled the volume.
 		return nil, err
 	}
 	// The new file shows the file system's time. By the clock of a node that is ahead, the files of running writes would be stale.

@@ -32,6 +32,15 @@ func TestWritesRemoveOnlyStaleTempsWhateverTheNodesClock(t *testing.T) {
 	}
 }
 
+func TestStaleTempsAreRemovedIfNoFileCanBeCreated(t *testing.T) {
+	expectOnlyStaleTempRemoved(t, time.Now(), func(s *Store) error {
+		if _, err := s.createTemp(archiveTempDir + "/active"); !errors.Is(err, os.ErrExist) {
+			t.Errorf("got %v, want an error because the file exists", err)
+		}
+		return nil
+	})
+}
+
 // expectOnlyStaleTempRemoved calls write on a store with two temporary files. now is the file system's time.
 func expectOnlyStaleTempRemoved(t *testing.T, now time.Time, write func(*Store) error) {
 	t.Helper()
