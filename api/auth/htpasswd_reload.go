@@ -155,6 +155,13 @@ func (p *htpasswdFile) snapshot() *userSet {
 	return p.current.Load()
 }
 
+// seenSum returns the checksum of the file as it was last read, even if it was invalid.
+func (p *htpasswdFile) seenSum() [sha256.Size]byte {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.seen.sum
+}
+
 func (p *htpasswdFile) reloadIfChanged() {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -246,16 +246,18 @@ func (a *Authenticator) revokeLines(ctx context.Context) error {
 // in several steps.
 const rewriteTime = 2 * time.Second
 
-// staysUnchanged waits for rewriteTime if set has lost lines, and reports whether set is still current.
+// staysUnchanged waits for rewriteTime if set has lost lines, and reports whether the file is still the same. Comparing the sets is
+// not enough, because an invalid file, such as a truncated one, leaves the previous set in use.
 func (p *htpasswdFile) staysUnchanged(ctx context.Context, set *userSet) bool {
 	if len(set.former) == 0 {
 		return true
 	}
+	before := p.seenSum()
 	select {
 	case <-ctx.Done():
 		return false
 	case <-time.After(rewriteTime):
-		return p.snapshot() == set
+		return p.snapshot() == set && p.seenSum() == before
 	}
 }
 

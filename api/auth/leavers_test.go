@@ -117,6 +117,21 @@ func TestFileThatIsRewrittenInStepsRemovesNoUser(t *testing.T) {
 	})
 }
 
+func TestTruncatedFileDelaysARemoval(t *testing.T) {
+	for truncatedFor, want := range map[time.Duration]string{rewriteTime: "yes", 3 * flushInterval: "former user"} {
+		withProviders(t, func(d *testNode, l *ledger, _ *fakeProviders) {
+			l.do(roleOfDan)
+			d.run().setFile(entry(d.t, "dan", "first"))
+			rewrite(d.t, d.cfg.Path, entry(d.t, "ben", "ben"))
+			time.Sleep(flushInterval + rewriteTime/4) // The node has read the file, and waits for further changes.
+			rewrite(d.t, d.cfg.Path, "")
+			time.Sleep(truncatedFor)
+			d.setFile(entry(d.t, "dan", "second"))
+			d.wantPull(as("dan", "second"), want)
+		})
+	}
+}
+
 func TestTokenOfAnInactiveSingleSignOnUserStopsAfterAWarning(t *testing.T) {
 	const day = 24 * time.Hour
 	withProviders(t, func(d *testNode, _ *ledger, _ *fakeProviders) {
