@@ -73,7 +73,7 @@ require (
 	golang.org/x/net v0.65.0 // HTTP/2 server settings, and connection limits
 	golang.org/x/oauth2 v0.38.0 // OIDC login: the authorization code flow and the device flow
 	golang.org/x/sync v0.25.0 // errgroup, to wait for goroutines
-	golang.org/x/sys v0.51.0 // peer credentials of the Unix socket, file locks
+	golang.org/x/sys v0.51.0 // peer credentials of the Unix socket, file locks, the time of a file server
 	golang.org/x/term v0.49.0 // setup: terminal prompts, passwords without echo
 	golang.org/x/text v0.45.0 // decodes user and secret files that Windows saved as UTF-16
 	golang.org/x/time v0.16.0 // the rate limit for deletions

@@ -3,6 +3,8 @@ package fs
 import (
 	"os"
 	"time"
+
+	"golang.org/x/sys/unix"
 )
 
 const (
@@ -12,33 +14,46 @@ const (
 	staleTempAge = time.Hour
 )
 
-// createTemp creates the file temp, which is in archiveTempDir, and removes the stale files there.
+// createTemp removes the stale files in archiveTempDir, which may have filled the volume, and creates the file temp there.
 func (s *Store) createTemp(temp string) (*os.File, error) {
 	if err := s.mkdir(archiveTempDir); err != nil {
 		return nil, err
 	}
-	f, err := s.dir().OpenFile(temp, os.O_CREATE|os.O_EXCL|os.O_WRONLY, s.perm&0o666)
-	if err != nil {
-		s.removeTempsBefore(time.Now().Add(-staleTempAge)) // A stale file may have filled the volume.
-		return nil, err
-	}
-	// The new file shows the file system's time. By the clock of a node that is ahead, the files of running writes would be stale.
-	if info, err := f.Stat(); err == nil {
-		s.removeTempsBefore(info.ModTime().Add(-staleTempAge))
-	}
-	return f, nil
+	s.removeStaleTemps()
+	return s.dir().OpenFile(temp, os.O_CREATE|os.O_EXCL|os.O_WRONLY, s.perm&0o666)
 }
 
-// removeTempsBefore removes the temporary files that were last written before limit. After an error, the next write tries again.
-func (s *Store) removeTempsBefore(limit time.Time) {
+// removeStaleTemps removes the temporary files of processes that died during a write. After an error, the next write tries again.
+func (s *Store) removeStaleTemps() {
 	names, err := s.readNames(archiveTempDir + "/")
+	if err != nil || len(names) == 0 {
+		return
+	}
+	now, err := s.fileSystemTime()
 	if err != nil {
 		return
 	}
 	for _, name := range names {
 		temp := archiveTempDir + "/" + name
-		if info, err := s.dir().Lstat(temp); err == nil && info.ModTime().Before(limit) {
+		if info, err := s.dir().Lstat(temp); err == nil && now.Sub(info.ModTime()) > staleTempAge {
 			_ = s.dir().Remove(temp)
 		}
 	}
+}
+
+// fileSystemTime returns the time by the clock that dates the files. By the clock of a node that is ahead of the file server,
+// the files of running writes would be stale.
+func (s *Store) fileSystemTime() (time.Time, error) {
+	dir, err := s.dir().Open(archiveTempDir)
+	if err != nil {
+		return time.Time{}, err
+	}
+	defer dir.Close()
+	// Without times, the file server sets its own. After an error, the directory has an earlier time, which is safe to use.
+	_ = unix.Futimes(int(dir.Fd()), nil)
+	info, err := dir.Stat()
+	if err != nil {
+		return time.Time{}, err
+	}
+	return info.ModTime(), nil
 }

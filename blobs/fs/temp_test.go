@@ -27,18 +27,15 @@ func TestWritesRemoveOnlyStaleTempsWhateverTheNodesClock(t *testing.T) {
 					key := blobs.Name{Epoch: "e", Upload: "u", Attempt: "a"}.Key(0)
 					return s.PutKey(t.Context(), key, 1, strings.NewReader("a"))
 				})
+				expectOnlyStaleTempRemoved(t, now, func(s *Store) error { // As on a full volume, no file can be created.
+					if _, err := s.createTemp(archiveTempDir + "/active"); !errors.Is(err, os.ErrExist) {
+						t.Errorf("got %v, want an error because the file exists", err)
+					}
+					return nil
+				})
 			})
 		})
 	}
-}
-
-func TestStaleTempsAreRemovedIfNoFileCanBeCreated(t *testing.T) {
-	expectOnlyStaleTempRemoved(t, time.Now(), func(s *Store) error {
-		if _, err := s.createTemp(archiveTempDir + "/active"); !errors.Is(err, os.ErrExist) {
-			t.Errorf("got %v, want an error because the file exists", err)
-		}
-		return nil
-	})
 }
 
 // expectOnlyStaleTempRemoved calls write on a store with two temporary files. now is the file system's time.
@@ -55,6 +52,9 @@ func expectOnlyStaleTempRemoved(t *testing.T, now time.Time, write func(*Store) 
 		if err := errors.Join(s.mkdir(archiveTempDir), os.WriteFile(file, nil, 0o600), os.Chtimes(file, now, now.Add(-age))); err != nil {
 			t.Fatal(err)
 		}
+	}
+	if err := os.Chtimes(filepath.Join(root, archiveTempDir), now, now.Add(-2*staleTempAge)); err != nil {
+		t.Fatal(err)
 	}
 	if err := write(s); err != nil {
 		t.Fatal(err)
