@@ -276,11 +276,11 @@ chaos-exhibits: install-test ## check that the tests detect each defect in chaos
 churn: install-test build ## add, remove, kill, copy and restore nodes under load, as operators and autoscalers do (SEED, CYCLES, KINDS=terminate,...)
 	$(E2E) -timeout 2h ./chaos/soak/churn -cycles=$(or $(CYCLES),0) -kinds=$(KINDS) $(if $(SEED),-seed=$(SEED))
 
-drill: install-test build ## test restores, garbage collection, a failover to a standby site and an emptied bucket under load; includes make mistakes
+drill: install-test build faults ## test restores, garbage collection, a failover to a standby site and an emptied bucket under load; includes make mistakes
 	skip=$(if $(filter unpaired,$(IN_OTHER_JOBS)),$$(.ci/marked unpaired chaos/soak/drill)); \
 		run=$$(.ci/shard $(SHARD) tests chaos/soak/drill "$$skip"); LONG=1 $(E2E) -timeout 2h ./chaos/soak/drill -run "$$run" $(MISTAKES)
 
-mistakes: build $(if $(filter s3,$(STORE)),install-test faults) ## apply a batch of pairs of operator mistakes, and follow the printed advice (SEED; PAIRS=all, alone or store-full+exchanged,...; WITH=exchanged,...; STORE=s3)
+mistakes: install-test build faults ## apply a batch of pairs of operator mistakes, and follow the printed advice (SEED; PAIRS=all, alone or store-full+exchanged,...; WITH=exchanged,...; STORE=s3)
 	run=$$(.ci/marked mistakes chaos/soak/drill); $(SCRATCH) $(E2E) -timeout 2h ./chaos/soak/drill -run "$$run" $(MISTAKES)
 
 stores: install-test build ## repeat the end-to-end tests on each store of chaos/internal/stores (STORES=regexp selects rows)

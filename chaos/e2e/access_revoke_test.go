@@ -222,9 +222,11 @@ func checkLoginsWithoutQuorum(g *harness.AuthCluster, s harness.TinyImage) {
 // TestPushOutlastsItsToken verifies that an expired token can still finish the uploads that it opened, on any node. It
 // allows nothing else, and not even that once its secret is revoked. The test waits for the shortest token lifetime plus
 // the leeway.
+//
+//test:docker
 func TestPushOutlastsItsToken(t *testing.T) {
 	if !harness.Long {
-		t.Log("NOT RUN: this test takes two minutes; make e2e runs it")
+		t.Log("NOT RUN: this test takes two minutes; make docker runs it")
 		return
 	}
 	t.Parallel()

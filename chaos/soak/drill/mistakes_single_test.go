@@ -154,10 +154,6 @@ func (r *pairRun) keepRetiredSecret() {
 
 // cutStorageLink separates a region's node from the other buckets, and its bucket from the other nodes. The nodes reach each other.
 func (r *pairRun) cutStorageLink() {
-	if *mistakesStore != "s3" {
-		r.t.Log("NOT RUN: it needs STORE=s3")
-		return
-	}
 	if _, err := os.Stat(harness.FaultsBinary(r.t)); err != nil {
 		r.t.Log("NOT RUN: it needs the binary of make faults")
 		return
