@@ -106,6 +106,10 @@ func (t *tree) compile(ctx context.Context, line string) {
 		if strings.HasPrefix(word, ".") {
 			t.exec(ctx, compileTimeout, nil, "go", "list", "-test", "-export", word)
 		}
+		if strings.HasPrefix(word, "./chaos") { // These tests build the binaries that they run.
+			t.exec(ctx, compileTimeout, nil, "go", "list", "-export", "./cmd/pontoon")
+			t.exec(ctx, compileTimeout, nil, "go", "list", "-export", "-tags=faults", "./cmd/pontoon")
+		}
 	}
 }
 
