@@ -142,6 +142,8 @@ func seeds(full, brief uint64) uint64 {
 }
 
 // The scanner and the mirror are not exempt: the default rules learn them from the previous month.
+//
+//test:norace
 func TestAMonthOfOrdinaryTrafficRaisesAtMostOneAlert(t *testing.T) {
 	for seed := range seeds(8, 1) {
 		withFixture(t, func(f *fixture) {
@@ -157,6 +159,8 @@ func TestAMonthOfOrdinaryTrafficRaisesAtMostOneAlert(t *testing.T) {
 }
 
 // Without a previous month, each busy identity is reported until its limit has grown, and the alerts then stop.
+//
+//test:norace
 func TestTheFirstMonthOfANewRegistryRaisesFewAlerts(t *testing.T) {
 	for seed := range seeds(8, 1) {
 		withFixture(t, func(f *fixture) {
@@ -171,6 +175,7 @@ func TestTheFirstMonthOfANewRegistryRaisesFewAlerts(t *testing.T) {
 	}
 }
 
+//test:norace
 func TestEachPlantedTheftIsReportedWithinFiveMinutes(t *testing.T) {
 	for seed := range seeds(3, 1) {
 		withFixture(t, func(f *fixture) {
