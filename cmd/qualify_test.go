@@ -14,7 +14,7 @@ git init -q
 mkdir chaos
 echo bin >.gitignore
 printf 'before\n<!-- results -->\n<!-- end -->\nafter\n' >chaos/RECORD.md
-printf 'good:\n\ttest "$(SIZE)$(ONLY)" = 2\nfragile:\n\ttest -e fixed\nendless:\n\ttail -f Makefile\n' >Makefile
+printf 'good:\n\ttest "$(SIZE)$(ONLY)" = 2\n\t@echo "x_test.go:1: NOT RUN: a part"\nfragile:\n\ttest -e fixed\nendless:\n\ttail -f Makefile\n' >Makefile
 commit`
 
 func TestQualifyContinuesFromItsRecord(t *testing.T) {
@@ -33,7 +33,7 @@ qualify() { "$QUALIFY" fragile 'good SIZE=2'; echo "exit $?"; }
 	dir := t.TempDir()
 	for _, step := range []struct{ name, commands, want string }{
 		{"set up", qualifySetup, `^$`},
-		{"select a job", "ONLY=good qualify", `^make good.*\nmissing +make fragile\npassed .*\n1 of 2 .*\nexit 1`},
+		{"select a job", "ONLY=good qualify", `^make good.*\n +NOT RUN: a part\nmissing +make fragile\npassed .*\n1 of 2 .*\nexit 1`},
 		{"continue after committing the record", "commit; qualify", `^make fragile.*\nfailed .*\npassed .*\n1 of 2 .*\nexit 1`},
 		{"reject uncommitted code", "touch fixed; qualify", `^The files differ .*\nexit 2`},
 		{"a change outdates results", "commit; LIMIT=0 qualify", `^missing .*\nmissing .*\n0 of 2 .*\nexit 1`},
