@@ -7,7 +7,6 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
-	"sync"
 	"time"
 
 	"github.com/pontoon-registry/pontoon/blobs"
@@ -19,9 +18,7 @@ const (
 	// probeVersion is a version that no object has. It has the form of an ETag, because some stores reject other text as
 	// malformed.
 	probeVersion = `"00000000000000000000000000000000"`
-	// racers is the number of concurrent writes that compete for one version or name.
-	racers = 4
-	// raceRounds is how often they compete on an S3 service, unless that takes longer than raceTime.
+	// raceRounds is how often concurrent writes compete on an S3 service, unless that takes longer than raceTime.
 	raceRounds, raceTime = 8, time.Second
 	// maxDisturbedRaces limits the rounds that are repeated because another node is testing the store too.
 	maxDisturbedRaces = 64
@@ -143,7 +140,7 @@ func raceToReplace(ctx context.Context, objects blobs.Objects, name, prefix stri
 		if version == rejected {
 			return &defect{text: "the store rejects a conditional write although the version matches"}
 		}
-		won, err := race(blobs.ErrChanged, func(nonce string) error {
+		won, err := race(ctx, blobs.ErrChanged, func(ctx context.Context, nonce string) error {
 			_, err := objects.PutIfMatch(ctx, name, []byte(prefix+nonce+"\n"), version)
 			return err
 		})
@@ -153,30 +150,6 @@ func raceToReplace(ctx context.Context, objects blobs.Objects, name, prefix stri
 		rejected = version
 	}
 	return fmt.Errorf("test a conditional write: other nodes keep changing %s: %w", name, blobs.ErrUnavailable)
-}
-
-// race calls put concurrently, and reports whether one call succeeded. The others must return lost. Some stores check the
-// condition only when a write begins, and so accept all writes that began together. Each call gets its own nonce, because
-// versions may be checksums of the bodies.
-func race(lost error, put func(nonce string) error) (won bool, err error) {
-	var racing sync.WaitGroup
-	results := make([]error, racers)
-	for i := range results {
-		racing.Go(func() { results[i] = put(rand.Text()) })
-	}
-	racing.Wait()
-	winners := 0
-	for _, result := range results {
-		if result == nil {
-			winners++
-		} else if !errors.Is(result, lost) {
-			err = fmt.Errorf("test a conditional write: %w", result) // This write may have succeeded too.
-		}
-	}
-	if winners > 1 {
-		return true, &defect{text: fmt.Sprintf("the store accepted %d concurrent conditional writes instead of one", winners), racy: true}
-	}
-	return winners == 1, err
 }
 
 // expectRejection checks the result of a write whose condition did not hold.
@@ -208,7 +181,9 @@ func probeCreate(ctx context.Context, archive blobs.Archive, rounds int) error {
 	return repeatRace(rounds, func() error {
 		name := probeName + "/" + newID()
 		names = append(names, name)
-		_, err := race(blobs.ErrExists, func(nonce string) error { return archive.Put(ctx, name, []byte(nonce)) })
+		_, err := race(ctx, blobs.ErrExists, func(ctx context.Context, nonce string) error {
+			return archive.Put(ctx, name, []byte(nonce))
+		})
 		if err != nil && !isDefect(err) {
 			return err
 		}

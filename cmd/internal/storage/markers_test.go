@@ -1,12 +1,20 @@
 package storage
 
 import (
+	"crypto/tls"
+	"errors"
 	stdflag "flag" // flag is the config's
 	"fmt"
 	"log/slog"
+	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
 	"strings"
+	"sync/atomic"
 	"testing"
+	"time"
 
+	"github.com/pontoon-registry/pontoon/blobs"
 	"github.com/pontoon-registry/pontoon/blobs/blobstest"
 	"github.com/pontoon-registry/pontoon/blobs/mem"
 	"github.com/pontoon-registry/pontoon/blobs/s3"
@@ -37,6 +45,32 @@ func TestConditionsOfRealServersAreDetectedAtEachStart(t *testing.T) {
 			}
 			checkCollectionAndBackups(t, server, s3.Config{RootDirectory: "cluster"}, !product.Conditional)
 		})
+	}
+}
+
+// A new connection to a distant store takes longer than a write, and a rejected write closes its connection.
+//
+//test:check
+func TestRacyConditionsAreDetectedOverSlowConnections(t *testing.T) {
+	server := blobstest.Speak(t, blobstest.StartS3(t), false, "seaweedfs-4")
+	target, err := url.Parse(server.Endpoint)
+	if err != nil {
+		t.Fatal(err)
+	}
+	var handshakes atomic.Int64
+	front := httptest.NewUnstartedServer(httputil.NewSingleHostReverseProxy(target))
+	front.TLS = &tls.Config{GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) {
+		time.Sleep(time.Duration(handshakes.Add(1)%3+1) * 300 * time.Millisecond) // No two racing writes connect together.
+		return front.TLS, nil
+	}}
+	front.StartTLS()
+	t.Cleanup(front.Close)
+	server.Endpoint = front.URL
+
+	s := openTestBucket(t, server, s3.Config{SkipVerify: true})
+	err = newMarkers(s, s.Archive(), "storage.marker", nil).Protects(t.Context(), "")
+	if !errors.Is(err, blobs.ErrUnsupported) || !strings.Contains(err.Error(), "concurrent conditional writes") {
+		t.Errorf("the test of the store returned %v", err)
 	}
 }
 
