@@ -201,6 +201,7 @@ func TestIndexIsDeletableButItsPlatformIsNot(t *testing.T) {
 	d.get(deleteApp + "&digest=" + index.Digest.String()).has("What will be deleted")
 }
 
+//test:norace
 func TestRepositoryDeletionNeedsNameAndCanBeRestored(t *testing.T) {
 	d := newActionFixture(t)
 	image := d.tagged(1010) // more tags than one command can remove
