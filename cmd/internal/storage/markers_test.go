@@ -10,7 +10,6 @@ import (
 	"net/http/httputil"
 	"net/url"
 	"strings"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -57,10 +56,9 @@ func TestRacyConditionsAreDetectedOverSlowConnections(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	var handshakes atomic.Int64
 	front := httptest.NewUnstartedServer(httputil.NewSingleHostReverseProxy(target))
 	front.TLS = &tls.Config{GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) {
-		time.Sleep(time.Duration(handshakes.Add(1)%3+1) * 300 * time.Millisecond) // No two racing writes connect together.
+		time.Sleep(time.Second) // as long as all rounds of the test together
 		return front.TLS, nil
 	}}
 	front.StartTLS()
@@ -71,6 +69,16 @@ func TestRacyConditionsAreDetectedOverSlowConnections(t *testing.T) {
 	err = newMarkers(s, s.Archive(), "storage.marker", nil).Protects(t.Context(), "")
 	if !errors.Is(err, blobs.ErrUnsupported) || !strings.Contains(err.Error(), "concurrent conditional writes") {
 		t.Errorf("the test of the store returned %v", err)
+	}
+}
+
+// The racing writes wait for each other, but only some of them get a call slot.
+//
+//test:check
+func TestConditionsAreTestedWithFewCallsAndAShortTimeout(t *testing.T) {
+	s := openTestBucket(t, blobstest.StartS3(t), s3.Config{MaxCalls: 2, CallTimeout: 2 * time.Second})
+	if err := newMarkers(s, s.Archive(), "storage.marker", nil).Protects(t.Context(), ""); err != nil {
+		t.Error(err)
 	}
 }
 
