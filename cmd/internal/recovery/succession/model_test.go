@@ -26,6 +26,7 @@ var searches = []struct {
 	{5, 3, slices.Sorted(maps.Keys(steps))},
 }
 
+//test:norace
 func TestRulesHoldInEveryStateOfTheModel(t *testing.T) {
 	states, err := design{table: rules}.search()
 	if err != nil {
@@ -34,6 +35,7 @@ func TestRulesHoldInEveryStateOfTheModel(t *testing.T) {
 	t.Logf("checked %d states", states)
 }
 
+//test:norace
 func TestEveryRuleIsNeeded(t *testing.T) {
 	designs := map[string]design{}
 	for i, row := range rules {
