@@ -71,13 +71,15 @@ func FuzzContentRange(f *testing.F) {
 func FuzzCursor(f *testing.F) {
 	f.Add("")
 	f.Add(cursor{phase: byTag}.encode())
+	f.Add(cursor{phase: byTag}.encode() + "\r\n")
 	f.Add(cursor{bySubject, meta.ReferrerCursor{ArtifactType: "a", Digest: "\x01" + meta.Digest(make([]byte, 32))}}.encode())
 	f.Fuzz(func(t *testing.T, s string) {
 		c, err := parseCursor(s)
 		if err != nil || s == "" {
 			return
 		}
-		if got := c.encode(); got != s {
+		// Base64 ignores line endings, also in strict mode.
+		if got := c.encode(); got != strings.NewReplacer("\r", "", "\n", "").Replace(s) {
 			t.Fatalf("%q: parsed as %+v, which is %q", s, c, got)
 		}
 	})
