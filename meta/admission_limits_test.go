@@ -59,6 +59,7 @@ func TestAPlatformIsPulledUnderTheTagsOfItsIndexes(t *testing.T) {
 }
 
 //test:no-replay
+//test:norace
 func TestOtherTagsDoNotHideARuleFromAPullByDigest(t *testing.T) {
 	for n, withoutProd := range map[int]string{100: "quiet", 1500: "quiet", tagsAtPull + 1: "denied"} {
 		c := newAdmissionFixture(t, "")
@@ -143,6 +144,7 @@ func TestTagCannotRollBackAfterSignaturesAreDeleted(t *testing.T) {
 }
 
 //test:no-replay
+//test:norace
 func TestPullIsDeniedWhenPolicyCheckReachesALimit(t *testing.T) {
 	c := newAdmissionFixture(t, "")
 	many := c.indexOf(c.images(maxPlatforms + 1)...)

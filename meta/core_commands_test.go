@@ -68,6 +68,7 @@ func TestEveryEventActionHasExactlyOneName(t *testing.T) {
 	}
 }
 
+//test:norace
 func TestLookingUpACommandDoesNotAllocate(t *testing.T) {
 	commands := emptyCommands()
 	allocations := testing.AllocsPerRun(10, func() {

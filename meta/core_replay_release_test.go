@@ -36,6 +36,7 @@ type recordedEntry struct {
 // cluster.
 //
 //test:no-replay
+//test:norace
 func TestReleasedLogsReplayToTheSameHashes(t *testing.T) {
 	t.Run("18b9dbf", func(t *testing.T) { replayRecordedLogs(t, releasedLogs, 0) })
 	// Two logs use fields of version 10 at version 9, where Apply follows 18b9dbf. They replay as a backup does: see Replayer.

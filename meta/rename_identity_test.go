@@ -245,6 +245,7 @@ func TestOnlyAnAdminOfTheNewNameReleasesTheTagsOfARenamedRepository(t *testing.T
 	s.accept(move + "v1")
 }
 
+//test:norace
 func TestRenamesAddNoWorkToUnrelatedChanges(t *testing.T) {
 	s := smallRepository(t, NewestVersion)
 	s.accept(protectInA, "", immutableV)

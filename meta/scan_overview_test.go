@@ -137,6 +137,7 @@ func TestSummariesRuleOutAVulnerabilityInTwoPackagesByItsSeverity(t *testing.T) 
 }
 
 //test:no-replay
+//test:norace
 func TestASearchDoesNotCompareTheVulnerabilitiesOfOtherProjects(t *testing.T) {
 	c, images := newSummarizedFixture(t)
 	var many []*metav1.Finding

@@ -7,6 +7,7 @@ import (
 )
 
 //test:no-replay
+//test:norace
 func TestViolationsListEachUntaggedImageOnce(t *testing.T) {
 	c := newAdmissionFixture(t, "")
 	old, next := c.scan(c.image("old"), vulnerability("CVE-1", "high", "2")), c.scan(c.image("next"), vulnerability("CVE-1", "high", "2"))

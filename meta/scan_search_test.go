@@ -150,6 +150,7 @@ func newAdmissionFixtureOfVersion(t *testing.T, version uint32) *admissionFixtur
 	return c
 }
 
+//test:norace
 func TestSearchFindsReportsFromBeforeTheUpgrade(t *testing.T) {
 	c := newAdmissionFixtureOfVersion(t, version9)
 	var want []string

@@ -6,6 +6,7 @@ import (
 	"testing"
 )
 
+//test:norace
 func TestCopyingAVulnerableImageDecodesNoUnrelatedWebhooks(t *testing.T) {
 	c := newAdmissionFixture(t, "")
 	d, copies := c.scan(c.image("bad"), vulnerability("CVE-1", "high", "2")), 0

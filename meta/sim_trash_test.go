@@ -17,6 +17,8 @@ var trashSeeds = flag.Uint64("depots", 4, "how many seeds the random test of the
 
 // TestTrashInvariantsHoldUnderAnyInterleaving checks META-11 to META-15 (trash, quotas, pins, retention and freezes)
 // under random interleavings.
+//
+//test:norace
 func TestTrashInvariantsHoldUnderAnyInterleaving(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes seconds: make test has it")

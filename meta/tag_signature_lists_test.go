@@ -5,6 +5,7 @@ import (
 	"testing"
 )
 
+//test:norace
 func TestSignaturesAreMergedWithoutDecodingUnknownFields(t *testing.T) {
 	part := []byte(`{"layers":[{"digest":"a","annotations":{"b":"1","c":"2"}}]}`)
 	whole := []byte(`{"layers":[{"annotations":{"c":"2","b":"1"}, "digest":"a"},{"digest":"b","x":[` + strings.Repeat(`{"":{}},`, 5000) + "0]}]}")

@@ -94,6 +94,7 @@ func TestUnusableFilesAreExplained(t *testing.T) {
 	}
 }
 
+//test:norace
 func TestProductCodeLoadsPEMFilesOnlyHere(t *testing.T) {
 	direct := regexp.MustCompile(`AppendCertsFromPEM|tls\.(Load)?X509KeyPair`)
 	tree := os.DirFS("../..")
