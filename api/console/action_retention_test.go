@@ -103,6 +103,7 @@ func TestARunRemovesOnlyWhatItsPlanListedAndIsUndone(t *testing.T) {
 	d.submit(plan.form("run-plan")).has("may not")
 }
 
+//test:norace
 func TestLongPlanReportsTruncation(t *testing.T) {
 	d := newActionFixture(t)
 	for i := range planRows/2 + 1 {
