@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"fmt"
 	"strings"
+	"unicode"
 
 	"go.yaml.in/yaml/v3"
 )
@@ -102,7 +103,7 @@ func (l *Loaded) YAML() ([]byte, error) {
 		if err := n.Encode(s.Value); err != nil {
 			return nil, fmt.Errorf("print %s: %w", s.Key, err)
 		}
-		n.LineComment = "# " + s.Source
+		n.LineComment = "# " + strings.Map(commentRune, s.Source)
 		if n.Kind != yaml.ScalarNode {
 			n.HeadComment, n.LineComment = n.LineComment, ""
 			n.Style = yaml.FlowStyle
@@ -117,6 +118,14 @@ func (l *Loaded) YAML() ([]byte, error) {
 		return nil, fmt.Errorf("print configuration: %w", err)
 	}
 	return buf.Bytes(), enc.Close()
+}
+
+// commentRune replaces a character that a YAML comment cannot contain. Names of files and variables may have any bytes.
+func commentRune(r rune) rune {
+	if unicode.IsPrint(r) {
+		return r
+	}
+	return unicode.ReplacementChar
 }
 
 // insertAt adds leaf at path, creating sections as needed.

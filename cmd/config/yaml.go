@@ -32,9 +32,22 @@ func (p *parser) readFile(path string, body []byte) {
 		fail(root.Line, "", "got %s, expected sections such as http and storage", kindOf(root))
 		return
 	}
+	decodeBinary(root)
 	p.walk("", root, at(path, root.Line))
 	if !p.named("version") {
 		fail(0, "version", "is missing, expected \"version: 0.1\" as the first line")
+	}
+}
+
+// decodeBinary replaces each valid !!binary value below n with its bytes. A variable can hold text that is not UTF-8, which
+// Loaded.YAML prints in that form.
+func decodeBinary(n *yaml.Node) {
+	var text string
+	if n.Kind == yaml.ScalarNode && n.Tag == "!!binary" && n.Decode(&text) == nil {
+		n.Tag, n.Style, n.Value = "", yaml.DoubleQuotedStyle, text
+	}
+	for _, child := range n.Content {
+		decodeBinary(child)
 	}
 }
 
