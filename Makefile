@@ -345,12 +345,7 @@ sim: ## simulate NODES (3) nodes with faults for DURATION (1h) of simulated time
 		-sim.duration=$(or $(DURATION),1h) -sim.nodes=$(or $(NODES),3) -sim.seed=$(or $(SEED),0)
 
 fuzz: ## run each fuzz target for FUZZTIME (30s), with 2 GiB of memory for each process (ONLY=regexp)
-	@targets=$$(grep -ro --include='*_test.go' --exclude-dir=bin '^func Fuzz\w*' . | grep -E '$(value ONLY)'); failed=; \
-	while IFS=': ' read -r file _ target; do \
-		go test -exec 'prlimit --data=2147483648' $$(dirname $$file) \
-			-run '^$$' -fuzz "^$$target$$" -fuzztime $(or $(FUZZTIME),30s) -fuzzminimizetime 1x </dev/null || failed+=" $$target"; \
-	done <<<"$$targets"; \
-	if [[ $$failed ]]; then echo "Failed:$$failed"; exit 1; fi
+	@.ci/fuzz $(or $(FUZZTIME),30s) '$(value ONLY)'
 
 ## Benchmarks
 
