@@ -22,7 +22,7 @@ type Store struct {
 	prefix string
 	// validateKey returns an error for keys that this view of the container must not touch.
 	validateKey func(string) error
-	calls       chan struct{} // holds a token for each call in flight
+	calls       objstore.Slots // holds a token for each call in flight
 	transports  transports
 	client      *atomic.Pointer[client]
 	replica     *atomic.Bool
@@ -37,7 +37,7 @@ func Open(_ context.Context, c Config) (*Store, error) {
 	}
 	c = c.withDefaults()
 	s := &Store{
-		config: c, prefix: c.prefix(), validateKey: validateBlobKey, calls: make(chan struct{}, c.MaxCalls),
+		config: c, prefix: c.prefix(), validateKey: validateBlobKey, calls: make(objstore.Slots, c.MaxCalls),
 		client: new(atomic.Pointer[client]), replica: new(atomic.Bool), pool: objstore.NewPool(int(c.Memory / objstore.SlabSize)),
 	}
 	s.replica.Store(c.Replica)

@@ -26,12 +26,11 @@ func (s *Store) withDeadline(ctx context.Context, size int64) (context.Context, 
 func (s *Store) callOnce(ctx context.Context, size int64, fn func(context.Context) error) error {
 	ctx, cancel := s.withDeadline(ctx, size)
 	defer cancel()
-	select {
-	case s.calls <- struct{}{}:
-		defer func() { <-s.calls }()
-	case <-ctx.Done():
-		return translateError(ctx, fmt.Errorf("wait for one of %d requests to finish", cap(s.calls)))
+	release, err := s.calls.Acquire(ctx)
+	if err != nil {
+		return translateError(ctx, err)
 	}
+	defer release()
 	return translateError(ctx, fn(ctx))
 }
 

@@ -25,7 +25,7 @@ var errDamaged = fmt.Errorf("the request was damaged in transit: %w", blobs.ErrU
 // send makes a call with c as its body.
 func (s *Store) send(ctx context.Context, call objstore.Call, c objstore.Content, fn func(context.Context, *requestBody) error) error {
 	source := *s
-	source.calls = make(chan struct{}, 1)
+	source.calls = make(objstore.Slots, 1)
 	return c.Send(ctx, call, objstore.Resuming(&source, s.config.Repeated), func(ctx context.Context, b *objstore.Body) error {
 		body := &requestBody{body: b}
 		defer func() { _ = body.Close() }() // never fails

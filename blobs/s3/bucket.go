@@ -11,6 +11,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 
 	"github.com/pontoon-registry/pontoon/blobs"
+	"github.com/pontoon-registry/pontoon/blobs/internal/objstore"
 )
 
 // bucket sends the S3 requests for layers, small objects and backups. It does no buffering.
@@ -18,7 +19,7 @@ type bucket struct {
 	config Config
 	prefix string
 	client *s3.Client
-	calls  chan struct{} // holds a token for each call in flight
+	calls  objstore.Slots // holds a token for each call in flight
 	// noChecksums is set if the server does not accept checksum headers.
 	noChecksums *atomic.Bool
 	// noIfNoneMatch is set once the server has rejected that header, and accepted the write without it.

@@ -22,12 +22,11 @@ var errCallTimeout = objstore.ErrCallTimeout
 func (b *bucket) call(ctx context.Context, size int64, fn func(context.Context) error) error {
 	ctx, cancel := objstore.WithTimeout(ctx, b.config.CallTimeout, size, errCallTimeout)
 	defer cancel()
-	select {
-	case b.calls <- struct{}{}:
-		defer func() { <-b.calls }()
-	case <-ctx.Done():
-		return translateError(ctx, fmt.Errorf("wait for one of %d requests to finish", cap(b.calls)))
+	release, err := b.calls.Acquire(ctx)
+	if err != nil {
+		return translateError(ctx, err)
 	}
+	defer release()
 	b.detectAddressing(ctx)
 	if err := fn(ctx); err != nil {
 		return translateError(ctx, err)

@@ -80,7 +80,7 @@ func Open(ctx context.Context, c Config) (*Store, error) {
 	})
 	s := &Store{
 		bucket: bucket{
-			config: c, prefix: c.prefix(), client: client, calls: make(chan struct{}, c.MaxCalls),
+			config: c, prefix: c.prefix(), client: client, calls: make(objstore.Slots, c.MaxCalls),
 			noChecksums: new(atomic.Bool), noIfNoneMatch: new(atomic.Bool),
 			needsEvenParts: new(atomic.Bool), versioned: new(atomic.Bool), replica: new(atomic.Bool), addressing: addressing,
 		},

@@ -45,6 +45,6 @@ func (s *Store) TakeBack(bytes int64) { s.pool.TakeBack(bytes) }
 // send makes a call with c as its body.
 func (s *Store) send(ctx context.Context, c objstore.Content, fn func(context.Context, *objstore.Body) error) error {
 	source := *s
-	source.calls = make(chan struct{}, 1)
+	source.calls = make(objstore.Slots, 1)
 	return c.Send(ctx, s.call, objstore.Resuming(&source, s.config.Repeated), fn)
 }

@@ -9,13 +9,15 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/pontoon-registry/pontoon/blobs"
 )
 
 const (
 	// racers is the number of concurrent writes that compete for one version or name.
 	racers = 4
 	// gatherTime limits the wait for a write that has not asked for a connection yet. It may be waiting for the others,
-	// because the driver limits concurrent calls or is renewing its credentials.
+	// because the driver is renewing its credentials or detecting the addressing style.
 	gatherTime = 250 * time.Millisecond
 )
 
@@ -26,6 +28,7 @@ const (
 // The HTTP requests are held until every call has a connection. Otherwise a write on an idle connection could finish during
 // the handshakes of the others.
 func race(ctx context.Context, lost error, put func(ctx context.Context, nonce string) error) (won bool, err error) {
+	ctx = blobs.WithRacing(ctx)
 	gathering, cancel := context.WithTimeout(ctx, gatherTime)
 	defer cancel()
 	var field [racers]racer

@@ -117,7 +117,7 @@ func limitKeys(callsKey string, memory, maxCalls, maxAttempts *int64, callTimeou
 			path: callsKey,
 			into: number{maxCalls, 1, 10_000},
 			def:  "256",
-			doc: "Maximum number of concurrent requests to the object store. " +
+			doc: "Maximum number of concurrent requests to the object store, except for the test of conditional writes. " +
 				"16 times as many can wait; further layer requests get status 503.",
 		},
 		{

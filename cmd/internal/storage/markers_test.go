@@ -72,7 +72,17 @@ func TestRacyConditionsAreDetectedOverSlowConnections(t *testing.T) {
 	}
 }
 
-// The racing writes wait for each other, but only some of them get a call slot.
+//test:check
+func TestRacyConditionsAreDetectedWithOneCallSlot(t *testing.T) {
+	server := blobstest.Speak(t, blobstest.StartS3(t), false, "seaweedfs-4")
+	s := openTestBucket(t, server, s3.Config{MaxCalls: 1})
+	err := newMarkers(s, s.Archive(), "storage.marker", nil).Protects(t.Context(), "")
+	if !errors.Is(err, blobs.ErrUnsupported) || !strings.Contains(err.Error(), "concurrent conditional writes") {
+		t.Errorf("the test of the store returned %v", err)
+	}
+}
+
+// The racing writes wait for each other, and there are more of them than call slots.
 //
 //test:check
 func TestConditionsAreTestedWithFewCallsAndAShortTimeout(t *testing.T) {
