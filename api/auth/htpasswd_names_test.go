@@ -96,16 +96,19 @@ func TestFinalizationKeepsOrReportsALineWithTheNameOfAnAccount(t *testing.T) {
 }
 
 func TestLastUserCanBeRemovedBesideAnotherLoginMethod(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		d := newLedger(t).newNode(t, "n1")
-		d.users.allowEmpty, d.cfg.AllowEmptyFile = true, true
-		d.expect(os.Truncate(d.cfg.Path, 0), "nil")
-		d.expect(os.Chtimes(d.cfg.Path, time.Now(), time.Now()), "nil")
-		time.Sleep(reloadInterval)
-		d.wantPull(as("ann", "ann"), "yes")
-		time.Sleep(mtimeGranularity)
-		d.wantPull(as("ann", "ann"), "is wrong")
-		_, err := openHtpasswd(d.cfg)
-		d.expect(err, "nil")
-	})
+	for _, fileServerAhead := range []time.Duration{0, -time.Hour, time.Hour} {
+		synctest.Test(t, func(t *testing.T) {
+			d := newLedger(t).newNode(t, "n1")
+			d.users.allowEmpty, d.cfg.AllowEmptyFile = true, true
+			d.expect(os.Truncate(d.cfg.Path, 0), "nil")
+			modified := time.Now().Add(fileServerAhead)
+			d.expect(os.Chtimes(d.cfg.Path, modified, modified), "nil")
+			time.Sleep(reloadInterval)
+			d.wantPull(as("ann", "ann"), "yes")
+			time.Sleep(mtimeGranularity)
+			d.wantPull(as("ann", "ann"), "is wrong")
+			_, err := openHtpasswd(d.cfg)
+			d.expect(err, "nil")
+		})
+	}
 }

@@ -57,12 +57,19 @@ type htpasswdFile struct {
 type fileState struct {
 	info os.FileInfo
 	sum  [sha256.Size]byte
+	// firstSeen is when this node first saw info. The modification time gives no age, because a file server has its own clock.
+	firstSeen time.Time
 	// settled is true if the file was old enough for any later change to alter its modification time.
 	settled bool
 	problem string
 	// skipped describes the invalid lines.
 	skipped []string
 	names   map[string]bool
+}
+
+// matches reports whether info has the same file, size and modification time as s. A nil info matches nothing.
+func (s fileState) matches(info os.FileInfo) bool {
+	return os.SameFile(info, s.info) && info.Size() == s.info.Size() && info.ModTime().Equal(s.info.ModTime())
 }
 
 func openHtpasswd(c Config) (*htpasswdFile, error) {
@@ -115,7 +122,6 @@ func (p *htpasswdFile) readBytes() ([]byte, fileState, error) {
 	if s.info, err = f.Stat(); err != nil {
 		return nil, fileState{}, err
 	}
-	s.settled = time.Since(s.info.ModTime()) > mtimeGranularity
 	body, err := io.ReadAll(io.LimitReader(f, maxFile+1))
 	if err != nil {
 		return nil, s, err
@@ -127,9 +133,15 @@ func (p *htpasswdFile) readBytes() ([]byte, fileState, error) {
 	return body, s, nil
 }
 
-// read reads and parses the whole file.
+// read reads and parses the whole file. The caller holds mu, unless p is not shared yet.
 func (p *htpasswdFile) read() (map[string][]byte, fileState, error) {
+	began := time.Now()
 	body, s, err := p.readBytes()
+	s.firstSeen = time.Now()
+	if p.seen.matches(s.info) {
+		s.firstSeen = p.seen.firstSeen
+	}
+	s.settled = began.Sub(s.firstSeen) >= mtimeGranularity
 	if err != nil {
 		return nil, s, err
 	}
@@ -166,8 +178,7 @@ func (p *htpasswdFile) reloadIfChanged() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	info, err := os.Stat(p.path)
-	if err == nil && p.seen.settled && p.seen.info != nil && os.SameFile(info, p.seen.info) &&
-		info.Size() == p.seen.info.Size() && info.ModTime().Equal(p.seen.info.ModTime()) {
+	if err == nil && p.seen.settled && p.seen.matches(info) {
 		return
 	}
 	users, seen, err := p.read()

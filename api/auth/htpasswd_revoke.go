@@ -222,7 +222,7 @@ func (a *Authenticator) revokeLines(ctx context.Context) error {
 			return err
 		}
 	}
-	if len(users)+len(markers) > 0 && !a.users.staysUnchanged(ctx, set) {
+	if len(users)+len(markers) > 0 && len(set.former) > 0 && !a.users.staysUnchanged(ctx, set) {
 		return nil // the next version of the file inherits the former lines
 	}
 	for _, marker := range markers {
@@ -246,12 +246,9 @@ func (a *Authenticator) revokeLines(ctx context.Context) error {
 // in several steps.
 const rewriteTime = 2 * time.Second
 
-// staysUnchanged waits for rewriteTime if set has lost lines, and reports whether the file is still the same. Comparing the sets is
-// not enough, because an invalid file, such as a truncated one, leaves the previous set in use.
+// staysUnchanged waits for rewriteTime, and reports whether the file is still the same. Comparing the sets is not enough,
+// because an invalid file, such as a truncated one, leaves the previous set in use.
 func (p *htpasswdFile) staysUnchanged(ctx context.Context, set *userSet) bool {
-	if len(set.former) == 0 {
-		return true
-	}
 	before := p.seenSum()
 	select {
 	case <-ctx.Done():
@@ -302,6 +299,9 @@ func (a *Authenticator) recordLeavers(ctx context.Context, check *leaverCheck) e
 	}
 	file := a.users.snapshot()
 	maps.DeleteFunc(lines, func(subject, _ string) bool { return file.hasSubject(subject) })
+	if len(lines) > 0 && !a.users.staysUnchanged(ctx, file) {
+		return nil // the next call checks again
+	}
 	err = a.noteLines(ctx, lines, true)
 	check.done = err == nil
 	return err

@@ -4,6 +4,7 @@ import (
 	"crypto/rand"
 	"crypto/sha256"
 	"errors"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -113,6 +114,24 @@ func TestFileThatIsRewrittenInStepsRemovesNoUser(t *testing.T) {
 		}
 		d.setFile(entry(d.t, "dan", "second"))
 		d.wantPull(as("dan", "second"), "yes")
+		d.wantPull(token, "yes")
+	})
+}
+
+func TestUnrecordedUserIsNotRemovedDuringARewrite(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l, ann := newLedgerAtVersion11(t), entry(t, "ann", "ann")
+		token := as("ann", l.issue("user:ann", ""))
+		l.do("raise_version {version: 12}")
+		d, check := l.newNodeWithFile(t, "n1", file(t, entry(t, "ben", "ben"))), &leaverCheck{}
+		d.expect(d.recordLeavers(t.Context(), check), "nil") // The first call only schedules the check.
+		time.Sleep(4 * flushInterval)
+
+		var checking sync.WaitGroup
+		checking.Go(func() { d.expect(d.recordLeavers(t.Context(), check), "nil") })
+		time.Sleep(rewriteTime / 2)
+		d.setFile(ann)
+		checking.Wait()
 		d.wantPull(token, "yes")
 	})
 }
