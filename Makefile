@@ -222,7 +222,7 @@ NIGHTLY = $(SOAK) conformance docker containerd chaos 'chaos REGIONS=3 DURATION=
 nightly-jobs: ## list the arguments of make for each nightly job
 	@printf '%s\n' $(NIGHTLY)
 
-# make qualify divides each of these targets into the given number of shards, so that each fits into one call on two idle cores.
+# make qualify divides each of these targets into the given number of shards, so that each takes less than 45 minutes on two idle cores.
 SHARDED = test-full/3 race/5 docker/2 chaos-exhibits/10 dialects/3 drill/5 installs/4 e2e-kubernetes/4
 shards  = $(foreach n,$(notdir $(filter $(1)/%,$(SHARDED))),$(foreach k,$(shell seq $(n)),'$(1) SHARD=$(k)/$(n)'))
 

@@ -43,7 +43,7 @@ type Config struct {
 	// Memory [memory] is the size of the buffer pool that all uploads and Store.Lend share, in bytes. Each upload uses
 	// another 32 KiB. Default: 240 MiB; minimum: 8 MiB.
 	Memory int64
-	// MaxCalls [maxcalls] limits concurrent calls, not counting open streams. Default: 256; range: 1 to 10,000.
+	// MaxCalls [maxcalls] limits concurrent calls, not counting open streams and racing writes. Default: 256; range: 1 to 10,000.
 	MaxCalls int
 	// MaxAttempts [maxattempts] is the maximum number of tries for a retryable call. Default: 4; range: 1 to 20.
 	MaxAttempts int

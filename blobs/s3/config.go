@@ -70,7 +70,7 @@ type Config struct {
 	// another 32 KiB. Default: 240 MiB; minimum: 8 MiB. Warning: a small pool slows concurrent uploads, which then spill
 	// to the store.
 	Memory int64
-	// MaxCalls [maxcalls] limits concurrent calls, not counting open streams. Default: 256; range: 1 to 10,000.
+	// MaxCalls [maxcalls] limits concurrent calls, not counting open streams and racing writes. Default: 256; range: 1 to 10,000.
 	MaxCalls int
 	// MaxAttempts [maxattempts] is the maximum number of tries for a retryable call. Default: 4; range: 1 to 20.
 	MaxAttempts int

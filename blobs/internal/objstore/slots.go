@@ -7,7 +7,7 @@ import (
 	"github.com/pontoon-registry/pontoon/blobs"
 )
 
-// Slots limits a driver's concurrent calls to its capacity.
+// Slots limits a driver's concurrent calls to the channel's capacity.
 type Slots chan struct{}
 
 // Acquire waits for a free slot until ctx is done. A call that is marked with [blobs.WithRacing] needs no slot.

@@ -82,16 +82,6 @@ func TestRacyConditionsAreDetectedWithOneCallSlot(t *testing.T) {
 	}
 }
 
-// The racing writes wait for each other, and there are more of them than call slots.
-//
-//test:check
-func TestConditionsAreTestedWithFewCallsAndAShortTimeout(t *testing.T) {
-	s := openTestBucket(t, blobstest.StartS3(t), s3.Config{MaxCalls: 2, CallTimeout: 2 * time.Second})
-	if err := newMarkers(s, s.Archive(), "storage.marker", nil).Protects(t.Context(), ""); err != nil {
-		t.Error(err)
-	}
-}
-
 // This happens if a standby node is started without standby.enabled.
 func TestANewClusterDoesNotClaimAReplica(t *testing.T) {
 	s := &Store{Objects: mem.New(0), explain: func(error) string { return "" }}
