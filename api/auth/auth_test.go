@@ -45,9 +45,13 @@ func file(t *testing.T, body string) string {
 	return name
 }
 
+// rewrite also sets the modification time. Simulated seconds can pass within one tick of the file system's clock.
 func rewrite(t *testing.T, name, body string) {
 	t.Helper()
 	if err := os.WriteFile(name, []byte(body), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if err := os.Chtimes(name, time.Now(), time.Now()); err != nil {
 		t.Fatal(err)
 	}
 }

@@ -29,7 +29,7 @@
 //   - AUTH-4: Logins cannot exhaust the machine. Hashing uses at most half of the cores, and suspicious logins yield to
 //     others. The number of waiting logins and their wait are limited.
 //   - AUTH-5: An invalid htpasswd line is reported with its number and user, and affects no other user. A file without a
-//     valid user is rejected at startup, and never replaces a valid file later.
+//     valid user is rejected at startup, and never replaces a valid file later. Config.AllowEmptyFile permits an empty one.
 //   - AUTH-6: A registry token carries an identity, not permissions. Its scopes only narrow what the current rules allow.
 //     It is revoked with the secret or htpasswd line that it was issued for.
 //   - AUTH-7: Clients are never directed to a plain HTTP realm other than loopback, because they would send their
@@ -76,7 +76,7 @@
 // # Non-guarantees
 //
 // A grant is not final. It may be based on this node's local state, so each read and each command checks it again.
-// The htpasswd file is not replicated: each node reloads its own about a second after it changes. Failed logins are not
+// The htpasswd file is not replicated: each node reloads its own within seconds after it changes. Failed logins are not
 // logged, only passed to Config.OnFailure.
 //
 // The package does not defend against:

@@ -96,19 +96,37 @@ func TestFinalizationKeepsOrReportsALineWithTheNameOfAnAccount(t *testing.T) {
 }
 
 func TestLastUserCanBeRemovedBesideAnotherLoginMethod(t *testing.T) {
-	for _, fileServerAhead := range []time.Duration{0, -time.Hour, time.Hour} {
-		synctest.Test(t, func(t *testing.T) {
-			d := newLedger(t).newNode(t, "n1")
-			d.users.allowEmpty, d.cfg.AllowEmptyFile = true, true
-			d.expect(os.Truncate(d.cfg.Path, 0), "nil")
-			modified := time.Now().Add(fileServerAhead)
-			d.expect(os.Chtimes(d.cfg.Path, modified, modified), "nil")
-			time.Sleep(reloadInterval)
-			d.wantPull(as("ann", "ann"), "yes")
-			time.Sleep(mtimeGranularity)
-			d.wantPull(as("ann", "ann"), "is wrong")
-			_, err := openHtpasswd(d.cfg)
-			d.expect(err, "nil")
+	for name, fileServerAhead := range map[string]time.Duration{"same clock": 0, "slow clock": -time.Hour, "fast clock": time.Hour} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				d := newLedger(t).newNode(t, "n1")
+				d.users.allowEmpty, d.cfg.AllowEmptyFile = true, true
+				d.expect(os.Truncate(d.cfg.Path, 0), "nil")
+				modified := time.Now().Add(fileServerAhead)
+				d.expect(os.Chtimes(d.cfg.Path, modified, modified), "nil")
+				time.Sleep(reloadInterval)
+				d.wantPull(as("ann", "ann"), "yes")
+				d.expect(d.Unread(), "nil")
+				time.Sleep(rewriteTime)
+				d.wantPull(as("ann", "ann"), "is wrong")
+				_, err := openHtpasswd(d.cfg)
+				d.expect(err, "nil")
+			})
 		})
 	}
+}
+
+// No request triggers a reload, and each read finds a new modification time.
+func TestEmptyFileThatIsRewrittenRegularlyTakesEffectWithinTenSeconds(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := newLedger(t).newNode(t, "n1")
+		d.users.allowEmpty = true
+		d.run()
+		time.Sleep(time.Millisecond)
+		for range 10 {
+			rewrite(t, d.cfg.Path, "")
+			time.Sleep(time.Second)
+		}
+		d.wantPull(as("ann", "ann"), "is wrong")
+	})
 }

@@ -1,7 +1,7 @@
 package auth
 
 import (
-	"bytes"
+	"cmp"
 	"crypto/rand"
 	"crypto/sha256"
 	"errors"
@@ -59,9 +59,11 @@ type fileState struct {
 	sum  [sha256.Size]byte
 	// firstSeen is when this node first saw info. The modification time gives no age, because a file server has its own clock.
 	firstSeen time.Time
-	// settled is true if the file was old enough for any later change to alter its modification time.
+	// settled is true if info had stayed the same for so long that any later change alters the modification time.
 	settled bool
-	problem string
+	// emptySince is when this node first found the file empty. It is zero once the empty file has taken effect.
+	emptySince time.Time
+	problem    string
 	// skipped describes the invalid lines.
 	skipped []string
 	names   map[string]bool
@@ -152,7 +154,7 @@ func (p *htpasswdFile) read() (map[string][]byte, fileState, error) {
 		return users, s, nil
 	case len(problems) > 0:
 		return nil, s, errors.New(strings.Join(problems, "; "))
-	case p.allowEmpty && (s.settled || p.current.Load() == nil): // tools truncate a file before they write it
+	case p.allowEmpty:
 		return users, s, nil
 	}
 	return nil, s, errors.New("no user in the file, so nobody could log in: make one with `htpasswd -B FILE USER`")
@@ -190,7 +192,14 @@ func (p *htpasswdFile) reloadIfChanged() {
 		p.seen = seen
 		return
 	}
-	if p.seen.problem == "" && bytes.Equal(seen.sum[:], p.seen.sum[:]) {
+	isInUse := p.seen.problem == "" && p.seen.emptySince.IsZero()
+	if isInUse && seen.sum == p.seen.sum {
+		p.seen = seen
+		return
+	}
+	emptySince := cmp.Or(p.seen.emptySince, seen.firstSeen)
+	if len(users) == 0 && time.Since(emptySince) < rewriteTime { // tools truncate a file before they write it
+		seen.emptySince, seen.settled = emptySince, false
 		p.seen = seen
 		return
 	}

@@ -222,7 +222,7 @@ func (a *Authenticator) revokeLines(ctx context.Context) error {
 			return err
 		}
 	}
-	if len(users)+len(markers) > 0 && len(set.former) > 0 && !a.users.staysUnchanged(ctx, set) {
+	if len(users)+len(markers) > 0 && !a.users.staysUnchanged(ctx, set) {
 		return nil // the next version of the file inherits the former lines
 	}
 	for _, marker := range markers {

@@ -133,6 +133,22 @@ func TestUnrecordedUserIsNotRemovedDuringARewrite(t *testing.T) {
 		d.setFile(ann)
 		checking.Wait()
 		d.wantPull(token, "yes")
+
+		d.setFile("")
+		d.expect(d.recordLeavers(t.Context(), check), "nil")
+		d.setFile(entry(t, "ann", "namesake"))
+		d.wantPull(token, "create a new token")
+	})
+}
+
+func TestFileThatIsHalfWrittenAtStartupRemovesNoUser(t *testing.T) {
+	withProviders(t, func(d *testNode, l *ledger, _ *fakeProviders) {
+		l.do(roleOfDan)
+		l.restart(d.t, "n1", entry(d.t, "dan", "first"))
+		restarted := l.newNodeWithFile(d.t, "n1", file(d.t, entry(d.t, "ben", "ben"))).run()
+		time.Sleep(rewriteTime / 2)
+		restarted.setFile(entry(d.t, "dan", "first")) // with a new salt
+		restarted.wantPull(as("dan", "first"), "yes")
 	})
 }
 

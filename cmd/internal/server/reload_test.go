@@ -34,7 +34,7 @@ func TestFilesThatChangeWhileANodeStartsAreRead(t *testing.T) {
 		t.Fatal(err)
 	}
 	var log syncBuffer
-	r, err := open(t.Context(), c.Config, Process{Host: host, Exit: os.Exit}, slog.New(slog.NewTextHandler(&log, nil)))
+	r, err := open(t.Context(), c.Config, Process{Host: host, Exit: testProcess().Exit}, slog.New(slog.NewTextHandler(&log, nil)))
 	if err != nil {
 		t.Fatal(err)
 	}
