@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"os"
+	"runtime"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -49,6 +50,8 @@ func simulatePreparedNode(t *testing.T, prepare func(*registry), test func(*test
 	if testing.Short() {
 		t.Skip("starts a node: make test has it")
 	}
+	// The race detector crashes if two threads run simulated timers at once (golang/go#78156), and the jobs' timers often coincide.
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
 	synctest.Test(t, func(t *testing.T) {
 		time.Sleep(time.Until(time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC))) // The cluster's certificates are valid from 2020.
 		dir := socketDir(t)
