@@ -183,6 +183,37 @@ func (a *Authenticator) removedUsers(
 	return former, replaced
 }
 
+// removals lists what the metadata must still record about a version of the file.
+type removals struct {
+	rows     []*metav1.RevokeSecret
+	users    map[string]string      // last lines by subject, from version 12 on
+	markers  []*metav1.NotePassword // instead of users before version 12
+	replaced []string
+}
+
+func (r removals) hasUsers() bool { return len(r.users)+len(r.markers) > 0 }
+
+func (a *Authenticator) findRemovals(ctx context.Context, set *userSet) (removals, error) {
+	var found removals
+	err := a.cfg.Ledger.View(ctx, meta.Read{}, func(v *meta.View) error {
+		_ = v.Access().EachSecret("", func(s meta.SecretItem) bool {
+			if s.Password() && a.isRowOutdated(set, s) {
+				found.rows = append(found.rows, &metav1.RevokeSecret{Subject: s.Subject, Id: s.ID})
+			}
+			return true
+		})
+		found.users, found.replaced = a.removedUsers(v.Access(), set, found.rows)
+		if v.Access().Identities() != nil {
+			if a.cfg.Path != "" { // an import could not end the suspension before finalization
+				found.markers = v.Access().MissingMarkers(a.cfg.NodeID, set.hasSubject, found.users)
+			}
+			found.users = nil
+		}
+		return v.Err()
+	})
+	return found, err
+}
+
 // revokeLines revokes the rows of lines that this node no longer has, and records the removed users. It runs once for each version
 // of the file.
 func (a *Authenticator) revokeLines(ctx context.Context) error {
@@ -193,50 +224,41 @@ func (a *Authenticator) revokeLines(ctx context.Context) error {
 	if set.revoked.Load() {
 		return nil
 	}
-	var removed []*metav1.RevokeSecret
-	var users map[string]string
-	var replaced []string
-	var markers []*metav1.NotePassword
-	err := a.cfg.Ledger.View(ctx, meta.Read{}, func(v *meta.View) error {
-		_ = v.Access().EachSecret("", func(s meta.SecretItem) bool {
-			if s.Password() && a.isRowOutdated(set, s) {
-				removed = append(removed, &metav1.RevokeSecret{Subject: s.Subject, Id: s.ID})
-			}
-			return true
-		})
-		users, replaced = a.removedUsers(v.Access(), set, removed)
-		if v.Access().Identities() != nil {
-			if a.cfg.Path != "" { // an import could not end the suspension before finalization
-				markers = v.Access().MissingMarkers(a.cfg.NodeID, set.hasSubject, users)
-			}
-			users = nil
-		}
-		return v.Err()
-	})
+	found, err := a.findRemovals(ctx, set)
 	if err != nil {
 		return err
 	}
-	for _, line := range removed {
-		err := a.propose(ctx, &metav1.Command{Kind: &metav1.Command_RevokeSecret{RevokeSecret: line}})
+	// After a start, set has no former lines. The rows may then be the only record of a user, and must outlast the wait.
+	hasFormerLines := len(set.former) > 0
+	if found.hasUsers() && !hasFormerLines {
+		if !a.users.staysUnchanged(ctx, set) {
+			return nil
+		}
+		if found, err = a.findRemovals(ctx, set); err != nil {
+			return err
+		}
+	}
+	for _, row := range found.rows {
+		err := a.propose(ctx, &metav1.Command{Kind: &metav1.Command_RevokeSecret{RevokeSecret: row}})
 		if err != nil && meta.KindOf(err) != metav1.Kind_KIND_UNKNOWN { // KIND_UNKNOWN: another node revoked it first
 			return err
 		}
 	}
-	if len(users)+len(markers) > 0 && !a.users.staysUnchanged(ctx, set) {
+	if found.hasUsers() && hasFormerLines && !a.users.staysUnchanged(ctx, set) {
 		return nil // the next version of the file inherits the former lines
 	}
-	for _, marker := range markers {
+	for _, marker := range found.markers {
 		health.Progress(ctx)
 		if err := a.propose(ctx, &metav1.Command{Kind: &metav1.Command_NotePassword{NotePassword: marker}}); err != nil {
 			return err
 		}
 	}
-	if err := a.noteLines(ctx, users, true); err != nil {
+	if err := a.noteLines(ctx, found.users, true); err != nil {
 		return err
 	}
-	if len(replaced) > 0 {
+	if len(found.replaced) > 0 {
 		a.cfg.Log.Warn("htpasswd: changed lines count as password changes, and keep their roles and tokens: for another person, "+
-			"remove the line, run `pontoon user delete NAME --remove-roles`, and add it again", "users", strings.Join(replaced, ", "))
+			"remove the line, run `pontoon user delete NAME --remove-roles`, and add it again", "users", strings.Join(found.replaced, ", "))
 	}
 	set.revoked.Store(true)
 	return nil

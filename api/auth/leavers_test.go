@@ -1,6 +1,7 @@
 package auth
 
 import (
+	"context"
 	"crypto/rand"
 	"crypto/sha256"
 	"errors"
@@ -55,7 +56,7 @@ func TestConfirmationResumesTheTokensOfAUserWhoWasAbsentAtFinalization(t *testin
 		d := l.newNodeWithFile(t, "n1", file(t, entry(t, "ben", "ben")))
 		d.wantUpgradeFinding(l, "user:ann")
 		d.run()
-		time.Sleep(time.Second)
+		time.Sleep(rewriteTime + time.Second)
 		l.do("raise_version {version: 12}")
 		time.Sleep(time.Minute)
 		d.setFile(entry(t, "ann", "ann"))
@@ -149,6 +150,24 @@ func TestFileThatIsHalfWrittenAtStartupRemovesNoUser(t *testing.T) {
 		time.Sleep(rewriteTime / 2)
 		restarted.setFile(entry(d.t, "dan", "first")) // with a new salt
 		restarted.wantPull(as("dan", "first"), "yes")
+	})
+}
+
+// Before version 12, only the row of the last login tells that a user without tokens had a line.
+func TestRemovalIsRecordedAfterAnInterruptedStart(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := newLedgerAtVersion11(t)
+		l.do(`apply_policy {sections: 'rules' policy {rules {name: 'team' who: 'user:dan' role: 'developer' repositories: 'team/**'}}}`)
+		d := l.restart(t, "n1", entry(t, "dan", "first"))
+		d.cfg.Sealer = sealerOf(oldKey)
+		d.wantPull(d.bearer(as("dan", "first")), "yes")
+
+		briefly, cancel := context.WithTimeout(t.Context(), rewriteTime/2)
+		defer cancel()
+		d.expect(l.newNodeWithFile(t, "n1", file(t, entry(t, "ben", "ben"))).revokeLines(briefly), "nil")
+		l.restart(t, "n1", "")
+		l.do("raise_version {version: 12}")
+		l.restart(t, "n1", entry(t, "dan", "namesake")).wantPull(as("dan", "namesake"), "former user")
 	})
 }
 
