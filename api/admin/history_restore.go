@@ -378,8 +378,9 @@ func (l *lifeRestore) checkUndo(v callerView, last meta.Value) error {
 	values, _, err := v.History().Values(last.Life, last.Tag, nil, maxPageSize)
 	isCurrent := func(value meta.Value) bool { return bytes.Equal(value.GetDigest(), current.GetDigest()) }
 	other := slices.IndexFunc(values, func(value meta.Value) bool { return !isCurrent(value) })
-	// Replication copies a rollback as a push of an earlier image.
-	rolledBack := current.GetRestored() || (current.GetProvenance() != nil && slices.ContainsFunc(values, isCurrent))
+	// Replication copies a rollback as a push of an earlier image. A local push can have a provenance too, with only a time.
+	isCopy := current.GetProvenance().GetRelayed() || current.GetProvenance().GetSource() != ""
+	rolledBack := current.GetRestored() || (isCopy && slices.ContainsFunc(values, isCurrent))
 	reason := "the tag was already rolled back: to undo that"
 	switch {
 	case other < 0, other == 0 && !rolledBack:

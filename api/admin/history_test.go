@@ -71,23 +71,35 @@ func TestUndoingAPushNeedsADigestIfTheTagHasItsImageAgain(t *testing.T) {
 }
 
 func TestAReplicatedRollbackIsNotUndone(t *testing.T) {
-	f := newTrashFixture(t)
-	replicate := func(image string) {
-		d := f.put(t, app, image, nil, "")
-		body := fmt.Appendf(nil, `{"schemaVersion":2,"annotations":{"salt":%q}}`, image)
-		_, err := f.ledger.Propose(t.Context(), &metav1.Command{
-			Envelope: &metav1.Envelope{Actor: &metav1.Actor{Name: "ada"}, Provenance: &metav1.Provenance{Time: 1}},
-			Kind: &metav1.Command_PutManifest{PutManifest: &metav1.PutManifest{
-				Repository: app, Digest: d.Bytes(), MediaType: meta.MediaTypeIndex, Body: body, Size: int64(len(body)), Tags: []string{"a"},
-			}},
+	for name, c := range map[string]struct {
+		provenance *metav1.Provenance
+		want       string
+	}{
+		"pushed by a mirror":          {&metav1.Provenance{Time: 1, Relayed: true}, "already rolled back"},
+		"pulled by a mirror":          {&metav1.Provenance{Source: "peer:app"}, "already rolled back"},
+		"pushed after a clock change": {nil, "!refusal"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			f := newTrashFixture(t)
+			write := func(image string) {
+				d := f.put(t, app, image, nil, "")
+				body := fmt.Appendf(nil, `{"schemaVersion":2,"annotations":{"salt":%q}}`, image)
+				_, err := f.ledger.Propose(t.Context(), &metav1.Command{
+					Envelope: &metav1.Envelope{Actor: &metav1.Actor{Name: "ada"}, Provenance: c.provenance},
+					Kind: &metav1.Command_PutManifest{PutManifest: &metav1.PutManifest{
+						Repository: app, Digest: d.Bytes(), MediaType: meta.MediaTypeIndex, Body: body, Size: int64(len(body)), Tags: []string{"a"},
+					}},
+				})
+				f.must(err)
+			}
+			write("good")
+			write("bad")
+			f.want("dev", "Restore", tagA+",'move':true,'preview':true}", "!refusal")
+			f.clock.Add(-int64(time.Minute))
+			write("good")
+			f.want("dev", "Restore", tagA+",'move':true}", c.want)
 		})
-		f.must(err)
 	}
-	replicate("good")
-	replicate("bad")
-	f.want("dev", "Restore", tagA+",'move':true,'preview':true}", "!refusal")
-	replicate("good")
-	f.want("dev", "Restore", tagA+",'move':true}", "already rolled back")
 }
 
 func TestRestoreIncludesOnlySignaturesOfThatTime(t *testing.T) {
