@@ -116,6 +116,37 @@ func TestLastUserCanBeRemovedBesideAnotherLoginMethod(t *testing.T) {
 	}
 }
 
+// The file is emptied just after a tick of Run, and no request triggers a reload.
+func TestNamesakeGetsNoRolesTenSecondsAfterTheFileWasEmptied(t *testing.T) {
+	withProviders(t, func(d *testNode, l *ledger, _ *fakeProviders) {
+		d.users.allowEmpty = true
+		l.do(roleOfDan)
+		d.run().setFile(entry(d.t, "dan", "first"))
+		rewrite(d.t, d.cfg.Path, "")
+		time.Sleep(10*time.Second - time.Millisecond)
+		d.setFile(entry(d.t, "dan", "namesake"))
+		d.wantPull(as("dan", "namesake"), "former user")
+	})
+}
+
+func TestFileThatIsTruncatedAtTwoTicksIsNotEmptied(t *testing.T) {
+	withProviders(t, func(d *testNode, _ *ledger, _ *fakeProviders) {
+		d.users.allowEmpty, d.cfg.Sealer = true, sealerOf(oldKey)
+		dan := entry(d.t, "dan", "first")
+		d.run().setFile(dan)
+		token := d.bearer(as("dan", "first"))
+		const moment = time.Millisecond
+		time.Sleep(flushInterval - moment)
+		for range 2 {
+			rewrite(d.t, d.cfg.Path, "")
+			time.Sleep(2 * moment)
+			rewrite(d.t, d.cfg.Path, dan)
+			time.Sleep(flushInterval - 2*moment)
+		}
+		d.wantPull(token, "yes")
+	})
+}
+
 // No request triggers a reload, and each read finds a new modification time.
 func TestEmptyFileThatIsRewrittenRegularlyTakesEffectWithinTenSeconds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

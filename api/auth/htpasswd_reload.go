@@ -43,7 +43,7 @@ type htpasswdFile struct {
 	current atomic.Pointer[userSet]
 	next    atomic.Int64 // time of the next check, in nanoseconds since start
 	start   time.Time
-	// changed is signaled after a reload.
+	// changed is signaled by wakeRun.
 	changed chan struct{}
 	// rescanLines is set if a line was recorded in the metadata after it left the file, so that revokeLines must run
 	// again.
@@ -201,10 +201,16 @@ func (p *htpasswdFile) reloadIfChanged() {
 	if len(users) == 0 && time.Since(emptySince) < rewriteTime { // tools truncate a file before they write it
 		seen.emptySince, seen.settled = emptySince, false
 		p.seen = seen
+		time.AfterFunc(reloadInterval, p.wakeRun) // an idle node must keep checking too
 		return
 	}
 	p.install(users, seen)
 	p.log.Info("htpasswd file read again", "path", p.path, "users", len(users))
+	p.wakeRun()
+}
+
+// wakeRun makes Authenticator.Run check the file and record its changes before the next tick.
+func (p *htpasswdFile) wakeRun() {
 	select {
 	case p.changed <- struct{}{}:
 	default:
