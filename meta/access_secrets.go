@@ -356,6 +356,7 @@ func (t accounts) dropSecret(s SecretItem) {
 }
 
 func (t accounts) notePassword(c *metav1.NotePassword) (*metav1.Result, error) {
+	c = t.convertLateMarker(c)
 	subject, node := c.GetSubject(), t.tx.env.GetNodeId()
 	var disabled error
 	if c.Removed == nil { // only a login needs an enabled user

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/pontoon-registry/pontoon/meta/policy"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
@@ -116,6 +118,15 @@ func (t accounts) convertMarkers() {
 		t.suspendLine(s.Subject, row, s.GetCreated().GetIndex())
 		t.tx.del(secretKey(nil, s.Subject, s.ID))
 	}
+}
+
+// convertLateMarker returns a removal in place of a marker that is applied after finalization. Other notes are unchanged.
+func (t accounts) convertLateMarker(c *metav1.NotePassword) *metav1.NotePassword {
+	_, line, isMarker := strings.Cut(c.GetId(), markerSeparator)
+	if !isMarker || t.tx.system.GetVersion() < version12 {
+		return c
+	}
+	return &metav1.NotePassword{Subject: c.GetSubject(), Id: line, Removed: proto.Bool(true)}
 }
 
 // usersWithTokensToSuspend returns the users with personal tokens who are or were missing from an htpasswd file.

@@ -185,10 +185,14 @@ func (a *Authenticator) removedUsers(
 
 // removals lists what the metadata must still record about a version of the file.
 type removals struct {
-	rows     []*metav1.RevokeSecret
-	users    map[string]string      // last lines by subject, from version 12 on
-	markers  []*metav1.NotePassword // instead of users before version 12
-	replaced []string
+	// rows belong to the former lines of the user set.
+	rows []*metav1.RevokeSecret
+	// earlierRows belong to other lines, such as those that left the file before this process started. They may be the only
+	// record of a removed user, so they must outlast the wait for a rewrite.
+	earlierRows []*metav1.RevokeSecret
+	users       map[string]string      // last lines by subject, from version 12 on
+	markers     []*metav1.NotePassword // instead of users before version 12
+	replaced    []string
 }
 
 func (r removals) hasUsers() bool { return len(r.users)+len(r.markers) > 0 }
@@ -197,12 +201,18 @@ func (a *Authenticator) findRemovals(ctx context.Context, set *userSet) (removal
 	var found removals
 	err := a.cfg.Ledger.View(ctx, meta.Read{}, func(v *meta.View) error {
 		_ = v.Access().EachSecret("", func(s meta.SecretItem) bool {
-			if s.Password() && a.isRowOutdated(set, s) {
-				found.rows = append(found.rows, &metav1.RevokeSecret{Subject: s.Subject, Id: s.ID})
+			if !s.Password() || !a.isRowOutdated(set, s) {
+				return true
+			}
+			row := &metav1.RevokeSecret{Subject: s.Subject, Id: s.ID}
+			if set.former[s.ID] != "" {
+				found.rows = append(found.rows, row)
+			} else {
+				found.earlierRows = append(found.earlierRows, row)
 			}
 			return true
 		})
-		found.users, found.replaced = a.removedUsers(v.Access(), set, found.rows)
+		found.users, found.replaced = a.removedUsers(v.Access(), set, slices.Concat(found.earlierRows, found.rows))
 		if v.Access().Identities() != nil {
 			if a.cfg.Path != "" { // an import could not end the suspension before finalization
 				found.markers = v.Access().MissingMarkers(a.cfg.NodeID, set.hasSubject, found.users)
@@ -228,24 +238,14 @@ func (a *Authenticator) revokeLines(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	// After a start, set has no former lines. The rows may then be the only record of a user, and must outlast the wait.
-	hasFormerLines := len(set.former) > 0
-	if found.hasUsers() && !hasFormerLines {
-		if !a.users.staysUnchanged(ctx, set) {
-			return nil
-		}
-		if found, err = a.findRemovals(ctx, set); err != nil {
-			return err
-		}
+	if err := a.revokeRows(ctx, found.rows); err != nil {
+		return err
 	}
-	for _, row := range found.rows {
-		err := a.propose(ctx, &metav1.Command{Kind: &metav1.Command_RevokeSecret{RevokeSecret: row}})
-		if err != nil && meta.KindOf(err) != metav1.Kind_KIND_UNKNOWN { // KIND_UNKNOWN: another node revoked it first
-			return err
-		}
-	}
-	if found.hasUsers() && hasFormerLines && !a.users.staysUnchanged(ctx, set) {
+	if found.hasUsers() && !a.users.staysUnchanged(ctx, set) {
 		return nil // the next version of the file inherits the former lines
+	}
+	if err := a.revokeRows(ctx, found.earlierRows); err != nil {
+		return err
 	}
 	for _, marker := range found.markers {
 		health.Progress(ctx)
@@ -261,6 +261,16 @@ func (a *Authenticator) revokeLines(ctx context.Context) error {
 			"remove the line, run `pontoon user delete NAME --remove-roles`, and add it again", "users", strings.Join(found.replaced, ", "))
 	}
 	set.revoked.Store(true)
+	return nil
+}
+
+func (a *Authenticator) revokeRows(ctx context.Context, rows []*metav1.RevokeSecret) error {
+	for _, row := range rows {
+		err := a.propose(ctx, &metav1.Command{Kind: &metav1.Command_RevokeSecret{RevokeSecret: row}})
+		if err != nil && meta.KindOf(err) != metav1.Kind_KIND_UNKNOWN { // KIND_UNKNOWN: another node revoked it first
+			return err
+		}
+	}
 	return nil
 }
 

@@ -171,6 +171,32 @@ func TestRemovalIsRecordedAfterAnInterruptedStart(t *testing.T) {
 	})
 }
 
+func TestRemovalIsRecordedIfTheUpgradeIsFinalizedDuringTheWait(t *testing.T) {
+	for name, restarts := range map[string]bool{"running node": false, "starting node": true} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				l, ben := newLedgerAtVersion11(t), entry(t, "ben", "ben")
+				l.do(`apply_policy {sections: 'rules' policy {rules {name: 'team' who: 'user:dan' role: 'developer' repositories: 'team/**'}}}`)
+				d := l.restart(t, "n1", entry(t, "dan", "first"))
+				d.cfg.Sealer = sealerOf(oldKey)
+				d.wantPull(d.bearer(as("dan", "first")), "yes")
+				rewrite(t, d.cfg.Path, ben)
+				time.Sleep(reloadInterval)
+				if restarts {
+					d = l.newNodeWithFile(t, "n1", d.cfg.Path)
+				}
+
+				var recording sync.WaitGroup
+				recording.Go(func() { d.expect(d.revokeLines(t.Context()), "nil") })
+				time.Sleep(rewriteTime / 2)
+				l.do("raise_version {version: 12}")
+				recording.Wait()
+				l.restart(t, "n1", entry(t, "dan", "namesake")).wantPull(as("dan", "namesake"), "former user")
+			})
+		})
+	}
+}
+
 func TestTruncatedFileDelaysARemoval(t *testing.T) {
 	for truncatedFor, want := range map[time.Duration]string{rewriteTime: "yes", 3 * flushInterval: "former user"} {
 		withProviders(t, func(d *testNode, l *ledger, _ *fakeProviders) {
