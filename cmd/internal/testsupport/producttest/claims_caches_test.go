@@ -83,7 +83,7 @@ func (c claimCall) pullCache(ctx context.Context) error {
 
 // outage fills the cache, and pulls again at the end of an outage of N seconds. Mode is partial or total.
 func (c claimCall) outage(ctx context.Context) error {
-	before := c.pullAll(ctx, model.Operator, model.CachedRepo)
+	before := c.baselinePulls(ctx, model.CachedRepo)
 	if !slices.ContainsFunc(before.targets(), before.succeeded) {
 		return errors.New("the cache is empty")
 	}

@@ -117,7 +117,7 @@ func (c claimCall) checkUndo(ctx context.Context, command string, repos ...strin
 		_, err := run()
 		return err
 	}
-	before, aliases := c.pullAll(ctx, model.Operator, repos...), c.aliases(ctx)
+	before, aliases := c.baselinePulls(ctx, repos...), c.aliases(ctx)
 	maps.DeleteFunc(before, func(t pullTarget, _ string) bool { // A trash quota may purge an image, or reject its restore.
 		return c.trashLimits[path.Dir(cmp.Or(aliases[t.repo], t.repo))] > 0
 	})

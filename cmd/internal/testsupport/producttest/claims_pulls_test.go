@@ -84,6 +84,18 @@ func (c claimCall) pullAll(ctx context.Context, user string, repos ...string) pu
 	return results
 }
 
+// baselinePulls returns the operator's pulls before a change. A cache may serve a new image until its first scan denies it,
+// so with a scanner, the pulls are repeated after that scan.
+func (c claimCall) baselinePulls(ctx context.Context, repos ...string) pullResults {
+	results := c.pullAll(ctx, model.Operator, repos...)
+	isCached := func(t pullTarget) bool { return t.repo == model.CachedRepo && results.succeeded(t) }
+	if !c.hasScanner || !slices.ContainsFunc(results.targets(), isCached) {
+		return results
+	}
+	awaitJobs()
+	return c.pullAll(ctx, model.Operator, repos...)
+}
+
 // list runs a read of allExecutors as the operator.
 func (c claimCall) list(ctx context.Context, kind string) []string {
 	values, err := c.executors[kind](ctx, c.asOperator())

@@ -35,6 +35,7 @@ type claimRun struct {
 	newRules    map[string][]string           // the protections that each project has added since a repository last left it
 	purged      []string                      // the images that were emptied from a trash, with their platforms
 	deployed    []string                      // the pulled tags of model.BuildRepo, oldest first
+	hasScanner  bool
 	gatewayURL  string
 	outageMode  atomic.Pointer[string] // of the gateway; nil while it works
 }
@@ -125,6 +126,7 @@ func runClaims(ctx context.Context, ops []model.Op, log io.Writer) runResult {
 	r := &claimRun{
 		log: cmp.Or(log, io.Discard), result: runResult{Accepted: map[string]int{}, Rejected: map[string]int{}},
 		rules: map[string]*metav1.MirrorRule{}, trashLimits: map[string]int64{}, newRules: map[string][]string{},
+		hasScanner: config.Scanner,
 	}
 	d := newDriver(w)
 	for _, op := range ops {
