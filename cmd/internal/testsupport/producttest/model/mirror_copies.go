@@ -23,6 +23,7 @@ type Change struct {
 	Image    string
 	Parts    []string // platforms and referrers
 	Deleted  bool     // by a user, and the mirror may not have replicated that yet
+	Renamed  bool     // the tag has left with its repository
 	Optional bool     // the mirror need not replicate the change
 	At, Due  time.Duration
 }
@@ -58,7 +59,7 @@ func (m *Mirror) stoppedMatching() (changed bool) {
 		if change.Image != "" {
 			return false
 		}
-		changed = changed || change.Due > 0
+		changed = changed || change.Due > 0 || change.Renamed
 	}
 	return changed
 }

@@ -294,7 +294,7 @@ func (s *Site) move(from, to string) {
 	}
 	if m := s.Mirrors[projectOf(from)]; m != nil { // the copies stay as they are
 		for tag := range r.Tags {
-			m.Queue[from+":"+tag] = Change{Optional: true}
+			m.Queue[from+":"+tag] = Change{Renamed: true, Optional: true}
 		}
 	}
 }
