@@ -356,7 +356,6 @@ func (t accounts) dropSecret(s SecretItem) {
 }
 
 func (t accounts) notePassword(c *metav1.NotePassword) (*metav1.Result, error) {
-	c = t.convertLateMarker(c)
 	subject, node := c.GetSubject(), t.tx.env.GetNodeId()
 	var disabled error
 	if c.Removed == nil { // only a login needs an enabled user
@@ -372,6 +371,9 @@ func (t accounts) notePassword(c *metav1.NotePassword) (*metav1.Result, error) {
 	if c.Removed != nil {
 		t.noteHtpasswdUser(c)
 		return nil, nil
+	}
+	if err := t.checkMarker(c); err != nil {
+		return nil, err
 	}
 	row := &metav1.Secret{Created: t.tx.stamp(), LastUsed: t.tx.wall}
 	if !t.tx.read(secretKey(nil, subject, c.GetId()), row) {

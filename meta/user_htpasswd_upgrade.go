@@ -6,8 +6,6 @@ import (
 	"slices"
 	"strings"
 
-	"google.golang.org/protobuf/proto"
-
 	"github.com/pontoon-registry/pontoon/meta/policy"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
@@ -120,13 +118,12 @@ func (t accounts) convertMarkers() {
 	}
 }
 
-// convertLateMarker returns a removal in place of a marker that is applied after finalization. Other notes are unchanged.
-func (t accounts) convertLateMarker(c *metav1.NotePassword) *metav1.NotePassword {
-	_, line, isMarker := strings.Cut(c.GetId(), markerSeparator)
-	if !isMarker || t.tx.system.GetVersion() < version12 {
-		return c
+// checkMarker rejects a marker after finalization, when it would have no effect. The node then records a removal instead.
+func (t accounts) checkMarker(c *metav1.NotePassword) error {
+	if strings.Contains(c.GetId(), markerSeparator) && t.tx.system.GetVersion() >= version12 {
+		return conflict(metav1.Noun_NOUN_SECRET, "the upgrade was finalized before the removal of %s was recorded: try again", c.GetSubject())
 	}
-	return &metav1.NotePassword{Subject: c.GetSubject(), Id: line, Removed: proto.Bool(true)}
+	return nil
 }
 
 // usersWithTokensToSuspend returns the users with personal tokens who are or were missing from an htpasswd file.

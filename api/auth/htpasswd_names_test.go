@@ -116,17 +116,21 @@ func TestLastUserCanBeRemovedBesideAnotherLoginMethod(t *testing.T) {
 	}
 }
 
-// The file is emptied just after a tick of Run, and no request triggers a reload.
+// The file is emptied after the last request, at different times between the ticks of Run. Half a second is left for the proposals.
 func TestNamesakeGetsNoRolesTenSecondsAfterTheFileWasEmptied(t *testing.T) {
-	withProviders(t, func(d *testNode, l *ledger, _ *fakeProviders) {
-		d.users.allowEmpty = true
-		l.do(roleOfDan)
-		d.run().setFile(entry(d.t, "dan", "first"))
-		rewrite(d.t, d.cfg.Path, "")
-		time.Sleep(10*time.Second - time.Millisecond)
-		d.setFile(entry(d.t, "dan", "namesake"))
-		d.wantPull(as("dan", "namesake"), "former user")
-	})
+	for _, afterTick := range []time.Duration{0, flushInterval / 2, flushInterval - reloadInterval + time.Millisecond} {
+		withProviders(t, func(d *testNode, l *ledger, _ *fakeProviders) {
+			d.users.allowEmpty = true
+			l.do(roleOfDan)
+			d.run().setFile(entry(d.t, "dan", "first"))
+			time.Sleep(afterTick)
+			d.wantPull(as("dan", "first"), "yes")
+			rewrite(d.t, d.cfg.Path, "")
+			time.Sleep(9500 * time.Millisecond)
+			d.setFile(entry(d.t, "dan", "namesake"))
+			d.wantPull(as("dan", "namesake"), "former user")
+		})
+	}
 }
 
 func TestFileThatIsTruncatedAtTwoTicksIsNotEmptied(t *testing.T) {

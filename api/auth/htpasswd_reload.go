@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
-	"math"
 	"os"
 	"runtime"
 	"strings"
@@ -19,7 +18,7 @@ import (
 	"github.com/pontoon-registry/pontoon/api/internal/passwords"
 )
 
-// reloadInterval is the minimum time between checks of the file. Requests and Run trigger the checks.
+// reloadInterval is the minimum time between the checks of the file that snapshot makes.
 const reloadInterval = time.Second
 
 // mtimeGranularity is the age below which an unchanged modification time proves nothing. File systems keep coarse times,
@@ -43,7 +42,7 @@ type htpasswdFile struct {
 	current atomic.Pointer[userSet]
 	next    atomic.Int64 // time of the next check, in nanoseconds since start
 	start   time.Time
-	// changed is signaled by wakeRun.
+	// changed is signaled after a reload, and when an emptied file must be checked again.
 	changed chan struct{}
 	// rescanLines is set if a line was recorded in the metadata after it left the file, so that revokeLines must run
 	// again.
@@ -82,7 +81,6 @@ func openHtpasswd(c Config) (*htpasswdFile, error) {
 	}
 	_, _ = rand.Read(p.key[:]) // crypto/rand never fails
 	if c.Path == "" {
-		p.next.Store(math.MaxInt64)
 		p.install(nil, fileState{})
 		return p, nil
 	}
@@ -177,6 +175,9 @@ func (p *htpasswdFile) seenSum() [sha256.Size]byte {
 }
 
 func (p *htpasswdFile) reloadIfChanged() {
+	if p.path == "" {
+		return
+	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	info, err := os.Stat(p.path)

@@ -185,17 +185,14 @@ func (a *Authenticator) removedUsers(
 
 // removals lists what the metadata must still record about a version of the file.
 type removals struct {
-	// rows belong to the former lines of the user set.
-	rows []*metav1.RevokeSecret
-	// earlierRows belong to other lines, such as those that left the file before this process started. They may be the only
-	// record of a removed user, so they must outlast the wait for a rewrite.
-	earlierRows []*metav1.RevokeSecret
+	changedRows []*metav1.RevokeSecret // of users who are still in the file
+	missingRows []*metav1.RevokeSecret // of users who are not
 	users       map[string]string      // last lines by subject, from version 12 on
 	markers     []*metav1.NotePassword // instead of users before version 12
 	replaced    []string
 }
 
-func (r removals) hasUsers() bool { return len(r.users)+len(r.markers) > 0 }
+func (r removals) hasMissingUsers() bool { return len(r.missingRows)+len(r.users)+len(r.markers) > 0 }
 
 func (a *Authenticator) findRemovals(ctx context.Context, set *userSet) (removals, error) {
 	var found removals
@@ -205,14 +202,14 @@ func (a *Authenticator) findRemovals(ctx context.Context, set *userSet) (removal
 				return true
 			}
 			row := &metav1.RevokeSecret{Subject: s.Subject, Id: s.ID}
-			if set.former[s.ID] != "" {
-				found.rows = append(found.rows, row)
+			if set.hasSubject(s.Subject) {
+				found.changedRows = append(found.changedRows, row)
 			} else {
-				found.earlierRows = append(found.earlierRows, row)
+				found.missingRows = append(found.missingRows, row)
 			}
 			return true
 		})
-		found.users, found.replaced = a.removedUsers(v.Access(), set, slices.Concat(found.earlierRows, found.rows))
+		found.users, found.replaced = a.removedUsers(v.Access(), set, slices.Concat(found.changedRows, found.missingRows))
 		if v.Access().Identities() != nil {
 			if a.cfg.Path != "" { // an import could not end the suspension before finalization
 				found.markers = v.Access().MissingMarkers(a.cfg.NodeID, set.hasSubject, found.users)
@@ -238,13 +235,30 @@ func (a *Authenticator) revokeLines(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := a.revokeRows(ctx, found.rows); err != nil {
+	if err := a.revokeRows(ctx, found.changedRows); err != nil {
 		return err
 	}
-	if found.hasUsers() && !a.users.staysUnchanged(ctx, set) {
-		return nil // the next version of the file inherits the former lines
+	if found.hasMissingUsers() {
+		if !a.users.staysUnchanged(ctx, set) {
+			return nil // the next version of the file inherits the former lines
+		}
+		if err := a.recordMissingUsers(ctx, set); err != nil {
+			return err
+		}
 	}
-	if err := a.revokeRows(ctx, found.earlierRows); err != nil {
+	if len(found.replaced) > 0 {
+		a.cfg.Log.Warn("htpasswd: changed lines count as password changes, and keep their roles and tokens: for another person, "+
+			"remove the line, run `pontoon user delete NAME --remove-roles`, and add it again", "users", strings.Join(found.replaced, ", "))
+	}
+	set.revoked.Store(true)
+	return nil
+}
+
+// recordMissingUsers records the removal of the users who are not in set. It revokes their rows last, because before version 12
+// a row may be the only record of a user.
+func (a *Authenticator) recordMissingUsers(ctx context.Context, set *userSet) error {
+	found, err := a.findRemovals(ctx, set) // an upgrade may have been finalized since the caller's search
+	if err != nil {
 		return err
 	}
 	for _, marker := range found.markers {
@@ -256,12 +270,7 @@ func (a *Authenticator) revokeLines(ctx context.Context) error {
 	if err := a.noteLines(ctx, found.users, true); err != nil {
 		return err
 	}
-	if len(found.replaced) > 0 {
-		a.cfg.Log.Warn("htpasswd: changed lines count as password changes, and keep their roles and tokens: for another person, "+
-			"remove the line, run `pontoon user delete NAME --remove-roles`, and add it again", "users", strings.Join(found.replaced, ", "))
-	}
-	set.revoked.Store(true)
-	return nil
+	return a.revokeRows(ctx, found.missingRows)
 }
 
 func (a *Authenticator) revokeRows(ctx context.Context, rows []*metav1.RevokeSecret) error {

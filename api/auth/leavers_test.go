@@ -153,48 +153,87 @@ func TestFileThatIsHalfWrittenAtStartupRemovesNoUser(t *testing.T) {
 	})
 }
 
-// Before version 12, only the row of the last login tells that a user without tokens had a line.
-func TestRemovalIsRecordedAfterAnInterruptedStart(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		l := newLedgerAtVersion11(t)
-		l.do(`apply_policy {sections: 'rules' policy {rules {name: 'team' who: 'user:dan' role: 'developer' repositories: 'team/**'}}}`)
-		d := l.restart(t, "n1", entry(t, "dan", "first"))
-		d.cfg.Sealer = sealerOf(oldKey)
-		d.wantPull(d.bearer(as("dan", "first")), "yes")
-
-		briefly, cancel := context.WithTimeout(t.Context(), rewriteTime/2)
-		defer cancel()
-		d.expect(l.newNodeWithFile(t, "n1", file(t, entry(t, "ben", "ben"))).revokeLines(briefly), "nil")
-		l.restart(t, "n1", "")
-		l.do("raise_version {version: 12}")
-		l.restart(t, "n1", entry(t, "dan", "namesake")).wantPull(as("dan", "namesake"), "former user")
-	})
+// interceptedLedger calls before with each command, and fails the proposal if it returns an error.
+type interceptedLedger struct {
+	*ledger
+	before func(*metav1.Command) error
 }
 
-func TestRemovalIsRecordedIfTheUpgradeIsFinalizedDuringTheWait(t *testing.T) {
-	for name, restarts := range map[string]bool{"running node": false, "starting node": true} {
-		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				l, ben := newLedgerAtVersion11(t), entry(t, "ben", "ben")
-				l.do(`apply_policy {sections: 'rules' policy {rules {name: 'team' who: 'user:dan' role: 'developer' repositories: 'team/**'}}}`)
-				d := l.restart(t, "n1", entry(t, "dan", "first"))
-				d.cfg.Sealer = sealerOf(oldKey)
-				d.wantPull(d.bearer(as("dan", "first")), "yes")
-				rewrite(t, d.cfg.Path, ben)
-				time.Sleep(reloadInterval)
-				if restarts {
-					d = l.newNodeWithFile(t, "n1", d.cfg.Path)
-				}
-
-				var recording sync.WaitGroup
-				recording.Go(func() { d.expect(d.revokeLines(t.Context()), "nil") })
-				time.Sleep(rewriteTime / 2)
-				l.do("raise_version {version: 12}")
-				recording.Wait()
-				l.restart(t, "n1", entry(t, "dan", "namesake")).wantPull(as("dan", "namesake"), "former user")
-			})
-		})
+func (l interceptedLedger) Propose(ctx context.Context, c *metav1.Command) (*metav1.Result, error) {
+	if err := l.before(c); err != nil {
+		return nil, err
 	}
+	return l.ledger.Propose(ctx, c)
+}
+
+// Before version 12, only the row of the last login tells that a user without tokens had a line.
+func TestInterruptedRemovalIsRecordedBeforeVersion12(t *testing.T) {
+	const finalize = "raise_version {version: 12}"
+	interruptions := map[string]func(d *testNode, l *ledger){
+		"the node stops during the wait": func(d *testNode, l *ledger) {
+			briefly, cancel := context.WithTimeout(d.t.Context(), rewriteTime/2)
+			defer cancel()
+			d.expect(d.revokeLines(briefly), "nil")
+			l.restart(d.t, "n1", "")
+			l.do(finalize)
+		},
+		"the proposal fails": func(d *testNode, l *ledger) {
+			d.cfg.Ledger = interceptedLedger{l, func(c *metav1.Command) error {
+				if c.GetNotePassword() != nil {
+					return errors.New("the leader has changed")
+				}
+				return nil
+			}}
+			d.expect(d.revokeLines(d.t.Context()), "the leader has changed")
+			l.restart(d.t, "n1", "")
+			l.do(finalize)
+		},
+		"finalization during the wait": func(d *testNode, l *ledger) {
+			time.AfterFunc(rewriteTime/2, func() { l.do(finalize) })
+			d.expect(d.revokeLines(d.t.Context()), "nil")
+		},
+		"finalization just before the proposal": func(d *testNode, l *ledger) {
+			finalizeOnce := sync.OnceFunc(func() { l.do(finalize) })
+			d.cfg.Ledger = interceptedLedger{l, func(*metav1.Command) error {
+				finalizeOnce()
+				return nil
+			}}
+			d.expect(d.revokeLines(d.t.Context()), "the upgrade was finalized")
+			d.expect(d.revokeLines(d.t.Context()), "nil")
+		},
+	}
+	for name, interrupt := range interruptions {
+		for _, node := range []string{"running", "starting"} {
+			t.Run(name+"/"+node, func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) {
+					l := newLedgerAtVersion11(t)
+					l.do(`apply_policy {sections: 'rules' policy {rules {name: 'team' who: 'user:dan' role: 'developer' repositories: 'team/**'}}}`)
+					d := l.restart(t, "n1", entry(t, "dan", "first"))
+					d.cfg.Sealer = sealerOf(oldKey)
+					d.wantPull(d.bearer(as("dan", "first")), "yes")
+					d.setFile("")
+					if node == "starting" {
+						d = l.newNodeWithFile(t, "n1", d.cfg.Path)
+					}
+					interrupt(d, l)
+					l.restart(t, "n1", entry(t, "dan", "namesake")).wantPull(as("dan", "namesake"), "former user")
+				})
+			})
+		}
+	}
+}
+
+func TestHalfWrittenFileRevokesNoRegistryToken(t *testing.T) {
+	withProviders(t, func(d *testNode, _ *ledger, _ *fakeProviders) {
+		d.cfg.Sealer = sealerOf(oldKey)
+		dan := entry(d.t, "dan", "first")
+		d.run().setFile(dan)
+		token := d.bearer(as("dan", "first"))
+		rewrite(d.t, d.cfg.Path, entry(d.t, "ben", "ben"))
+		time.Sleep(flushInterval + rewriteTime/2) // The node has read the file, and waits for further changes.
+		d.setFile(dan)
+		d.wantPull(token, "yes")
+	})
 }
 
 func TestTruncatedFileDelaysARemoval(t *testing.T) {

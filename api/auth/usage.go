@@ -58,6 +58,7 @@ func (a *Authenticator) Run(ctx context.Context) error {
 		case <-ctx.Done():
 			return nil
 		case <-tick.C:
+			a.users.reloadIfChanged() // even if a request has just checked the file
 		case <-a.users.changed:
 		}
 		err := errors.Join(a.revokeLines(ctx), a.recordLeavers(ctx, left))
