@@ -379,8 +379,8 @@ func (l *lifeRestore) checkUndo(v callerView, last meta.Value) error {
 	isCurrent := func(value meta.Value) bool { return bytes.Equal(value.GetDigest(), current.GetDigest()) }
 	other := slices.IndexFunc(values, func(value meta.Value) bool { return !isCurrent(value) })
 	// Replication copies a rollback as a push of an earlier image. A local push can have a provenance too, with only a time.
-	isCopy := current.GetProvenance().GetRelayed() || current.GetProvenance().GetSource() != ""
-	rolledBack := current.GetRestored() || (isCopy && slices.ContainsFunc(values, isCurrent))
+	isReplicated := current.GetProvenance().GetRelayed() || current.GetProvenance().GetSource() != ""
+	rolledBack := current.GetRestored() || (isReplicated && slices.ContainsFunc(values, isCurrent))
 	reason := "the tag was already rolled back: to undo that"
 	switch {
 	case other < 0, other == 0 && !rolledBack:

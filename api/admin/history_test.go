@@ -70,7 +70,7 @@ func TestUndoingAPushNeedsADigestIfTheTagHasItsImageAgain(t *testing.T) {
 	f.want("dev", "Restore", tagA+",'move':true,'digest':'"+good.String()+"'}", "replaces", "!refusal")
 }
 
-func TestAReplicatedRollbackIsNotUndone(t *testing.T) {
+func TestOnlyAReplicatedPushOfAnEarlierImageIsARollback(t *testing.T) {
 	for name, c := range map[string]struct {
 		provenance *metav1.Provenance
 		want       string
