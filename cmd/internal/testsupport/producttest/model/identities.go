@@ -153,7 +153,8 @@ func confirmUser(s *Site, p *Prediction, op Op) {
 // moveUser gives the user From the name Name. Mode merge allows that name to have a user. Its value is the outcome.
 func moveUser(s *Site, p *Prediction, op Op) {
 	s.authorizeCall(p, op.User, "administer", "**")
-	if s.hasAccount(op.Name) && op.Mode != "merge" {
+	isOwnUser := s.subject(op.User) == "user:"+op.From // Admins cannot move their own users.
+	if isOwnUser || (s.hasAccount(op.Name) && op.Mode != "merge") {
 		p.Expect(FollowsPerson, "skipped")
 		return
 	}
