@@ -11,7 +11,7 @@ import (
 func shrinkSteps(ops []model.Op, failure *runFailure, budget int, run func([]model.Op) *runFailure) ([]model.Op, *runFailure) {
 	ops = ops[:failure.Steps]
 	try := func(candidate []model.Op) {
-		if budget <= 0 || len(candidate) == len(ops) || model.ChecksClaims(candidate) != model.ChecksClaims(ops) {
+		if budget <= 0 || len(candidate) == len(ops) || !slices.Equal(model.ClaimSetup(candidate), model.ClaimSetup(ops)) {
 			return
 		}
 		budget--
@@ -62,5 +62,18 @@ func TestShrinkingKeepsTheClassAndTheBudget(t *testing.T) {
 	got, _ := shrinkSteps(ops, failure, 5, run)
 	if runs != 5 || run(got).Class != failure.Class {
 		t.Errorf("a budget of 5 gave %v in %d runs", got, runs)
+	}
+}
+
+// Without the reader's rule, every pull is denied, and a check would fail for another reason.
+func TestShrinkingKeepsTheSetupOfClaims(t *testing.T) {
+	want := []model.Op{
+		{Kind: "check-claims"},
+		{Kind: "set-rule", User: model.Operator, Name: "readers", Subject: "user:" + model.Reader, Role: "viewer", Repo: "**"},
+	}
+	ops := append(slices.Clone(want), model.Op{Kind: "push"})
+	run := func(ops []model.Op) *runFailure { return &runFailure{Steps: len(ops)} }
+	if got, _ := shrinkSteps(ops, run(ops), 100, run); !slices.Equal(got, want) {
+		t.Errorf("got %v, want %v", got, want)
 	}
 }

@@ -34,6 +34,14 @@ var (
 // ChecksClaims reports whether a run ignores predictions, and compares the product's own statements with its behavior.
 func ChecksClaims(ops []Op) bool { return len(ops) > 0 && ops[0].Kind == "check-claims" }
 
+// ClaimSetup returns the operations that the checks of claims assume. It is empty for other runs.
+func ClaimSetup(ops []Op) []Op {
+	if !ChecksClaims(ops) {
+		return nil
+	}
+	return slices.DeleteFunc(slices.Clone(ops), func(op Op) bool { return op != ops[0] && op != readerRule(op.Site) })
+}
+
 func isClaimSeed(seed uint64) bool { return seed >= firstClaimSeed && (seed-firstClaimSeed)%3 == 0 }
 
 // claimGen generates operations without running the model, so that a wrong prediction cannot exclude an input.
@@ -94,8 +102,10 @@ func (g *claimGen) pushed(kind string) Op {
 	return Op{Kind: kind, Site: op.Site, Repo: op.Repo, Tag: op.Tag, Image: op.Image}
 }
 
-func (g *claimGen) addReader(site int) {
-	g.add(Op{Kind: "set-rule", Site: site, Name: "readers", Subject: "user:" + Reader, Role: "viewer", Repo: "**"})
+func (g *claimGen) addReader(site int) { g.add(readerRule(site)) }
+
+func readerRule(site int) Op {
+	return Op{Kind: "set-rule", User: Operator, Site: site, Name: "readers", Subject: "user:" + Reader, Role: "viewer", Repo: "**"}
 }
 
 func (g *claimGen) addProject(project string) {
