@@ -85,7 +85,7 @@ func (c claimCall) pullAll(ctx context.Context, user string, repos ...string) pu
 }
 
 // baselinePulls returns the operator's pulls before a change. A cache may serve a new image until its first scan denies it,
-// so with a scanner, the pulls are repeated after that scan.
+// so the result omits the pulls that are denied after that scan.
 func (c claimCall) baselinePulls(ctx context.Context, repos ...string) pullResults {
 	results := c.pullAll(ctx, model.Operator, repos...)
 	isCached := func(t pullTarget) bool { return t.repo == model.CachedRepo && results.succeeded(t) }
@@ -93,7 +93,10 @@ func (c claimCall) baselinePulls(ctx context.Context, repos ...string) pullResul
 		return results
 	}
 	awaitJobs()
-	return c.pullAll(ctx, model.Operator, repos...)
+	for _, t := range c.pullAll(ctx, model.Operator, model.CachedRepo).denied() {
+		delete(results, t)
+	}
+	return results
 }
 
 // list runs a read of allExecutors as the operator.
