@@ -33,12 +33,7 @@ func (p pullResults) isInIndex(image pullTarget) bool {
 // listViolations compares the lists of the CLI and of the console with the reader's pulls.
 func (c claimCall) listViolations(ctx context.Context) error {
 	pulls, content := c.readerPulls(ctx), c.pullAll(ctx, model.Operator, c.storedRepos(ctx)...)
-	status, err := c.verdicts().ListVerdicts(ctx, &adminv1.ListVerdictsRequest{Repositories: "**", Failing: true, Untagged: true})
-	c.checkRead(err)
-	listed := slices.Concat(status.GetTags(), status.GetUntagged())
-	security := site.API(c.client, adminv1connect.NewSecurityServiceClient)
-	violations, err := security.ListViolations(ctx, &adminv1.ListViolationsRequest{Repositories: "**"})
-	c.checkRead(err)
+	listed, violations := c.failingVerdicts(ctx), c.violations(ctx)
 	for _, t := range pulls.denied() {
 		if t.tag == "" && (content.isTagged(t.repo, t.image) || content.isInIndex(t)) {
 			continue
@@ -47,9 +42,38 @@ func (c claimCall) listViolations(ctx context.Context) error {
 			return v.GetRepository() == t.repo && v.GetTag() == t.tag && v.GetDigest() == digestOf(content[t])
 		}
 		c.check(denialsAreListed, slices.ContainsFunc(listed, isTarget), "ListVerdicts omits %s", t)
-		c.check(denialsAreListed, slices.ContainsFunc(violations.GetTags(), isTarget), "ListViolations omits %s", t)
+		c.check(denialsAreListed, slices.ContainsFunc(violations, isTarget), "ListViolations omits %s", t)
 	}
 	return nil
+}
+
+// failingVerdicts returns all pages of the CLI's list.
+func (c claimCall) failingVerdicts(ctx context.Context) (all []*adminv1.TagVerdict) {
+	req := &adminv1.ListVerdictsRequest{Repositories: "**", Failing: true, Untagged: true}
+	for {
+		page, err := c.verdicts().ListVerdicts(ctx, req)
+		c.checkRead(err)
+		all = slices.Concat(all, page.GetTags(), page.GetUntagged())
+		req.PageToken = page.GetNextPageToken()
+		if req.GetPageToken() == "" {
+			return all
+		}
+	}
+}
+
+// violations returns all pages of the console's list.
+func (c claimCall) violations(ctx context.Context) (all []*adminv1.TagVerdict) {
+	security := site.API(c.client, adminv1connect.NewSecurityServiceClient)
+	req := &adminv1.ListViolationsRequest{Repositories: "**"}
+	for {
+		page, err := security.ListViolations(ctx, req)
+		c.checkRead(err)
+		all = append(all, page.GetTags()...)
+		req.PageToken = page.GetNextPageToken()
+		if req.GetPageToken() == "" {
+			return all
+		}
+	}
 }
 
 // checkStillDenied repeats the reader's pulls, and returns their results.
