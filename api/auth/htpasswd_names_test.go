@@ -145,9 +145,9 @@ func TestFileThatIsTruncatedAtTwoTicksIsNotEmptied(t *testing.T) {
 			rewrite(d.t, d.cfg.Path, "")
 			time.Sleep(2 * moment)
 			rewrite(d.t, d.cfg.Path, dan)
+			d.wantPull(token, "yes")
 			time.Sleep(flushInterval - 2*moment)
 		}
-		d.wantPull(token, "yes")
 	})
 }
 

@@ -186,7 +186,7 @@ func (a *Authenticator) removedUsers(
 // removals lists what the metadata must still record about a version of the file.
 type removals struct {
 	changedRows []*metav1.RevokeSecret // of users who are still in the file
-	missingRows []*metav1.RevokeSecret // of users who are not
+	missingRows []*metav1.RevokeSecret // of users who are missing from the file
 	users       map[string]string      // last lines by subject, from version 12 on
 	markers     []*metav1.NotePassword // instead of users before version 12
 	replaced    []string
@@ -198,13 +198,15 @@ func (a *Authenticator) findRemovals(ctx context.Context, set *userSet) (removal
 	var found removals
 	err := a.cfg.Ledger.View(ctx, meta.Read{}, func(v *meta.View) error {
 		_ = v.Access().EachSecret("", func(s meta.SecretItem) bool {
-			if !s.Password() || !a.isRowOutdated(set, s) {
+			if !s.Password() {
 				return true
 			}
-			row := &metav1.RevokeSecret{Subject: s.Subject, Id: s.ID}
-			if set.hasSubject(s.Subject) {
+			row, inFile := &metav1.RevokeSecret{Subject: s.Subject, Id: s.ID}, set.hasSubject(s.Subject)
+			switch {
+			case inFile && a.isRowOutdated(set, s):
 				found.changedRows = append(found.changedRows, row)
-			} else {
+			case inFile:
+			case a.isRowOutdated(set, s), v.Access().HtpasswdLine(s.Subject, a.cfg.NodeID) == s.ID:
 				found.missingRows = append(found.missingRows, row)
 			}
 			return true
@@ -221,8 +223,8 @@ func (a *Authenticator) findRemovals(ctx context.Context, set *userSet) (removal
 	return found, err
 }
 
-// revokeLines revokes the rows of lines that this node no longer has, and records the removed users. It runs once for each version
-// of the file.
+// revokeLines revokes the rows of lines that this node no longer has, and records the removed users. If users are missing, it
+// first waits for rewriteTime. After one complete run, it does nothing until the file changes.
 func (a *Authenticator) revokeLines(ctx context.Context) error {
 	set := a.users.snapshot()
 	if a.users.rescanLines.Swap(false) {
@@ -295,7 +297,8 @@ func (p *htpasswdFile) staysUnchanged(ctx context.Context, set *userSet) bool {
 	case <-ctx.Done():
 		return false
 	case <-time.After(rewriteTime):
-		return p.snapshot() == set && p.seenSum() == before
+		p.reloadIfChanged()
+		return p.current.Load() == set && p.seenSum() == before
 	}
 }
 

@@ -236,6 +236,36 @@ func TestHalfWrittenFileRevokesNoRegistryToken(t *testing.T) {
 	})
 }
 
+func TestRequestsDoNotShortenTheWaitForARewrite(t *testing.T) {
+	withProviders(t, func(d *testNode, _ *ledger, _ *fakeProviders) {
+		d.cfg.Sealer = sealerOf(oldKey)
+		dan := entry(d.t, "dan", "first")
+		d.run().setFile(dan)
+		token := d.bearer(as("dan", "first"))
+		rewrite(d.t, d.cfg.Path, entry(d.t, "ben", "ben"))
+		time.Sleep(flushInterval + rewriteTime - reloadInterval/2)
+		d.wantPull(token, "is not in the htpasswd file") // This request checks the file shortly before the wait ends.
+		d.setFile(dan)
+		d.wantPull(token, "yes")
+	})
+}
+
+func TestRemovalWhileStoppedRevokesTheTokensOfOtherNodes(t *testing.T) {
+	withProviders(t, func(d *testNode, l *ledger, _ *fakeProviders) {
+		l.do(roleOfDan)
+		dan := entry(d.t, "dan", "first")
+		l.do("put_node {node {id: 'n1'}}")
+		l.do("put_node {node {id: 'n2'}}")
+		l.restart(d.t, "n1", dan)
+		other := l.restart(d.t, "n2", dan)
+		other.cfg.Sealer = sealerOf(oldKey)
+		token := other.bearer(as("dan", "first"))
+		other.wantPull(token, "yes")
+		l.restart(d.t, "n1", "")
+		other.wantPull(token, "has ended")
+	})
+}
+
 func TestTruncatedFileDelaysARemoval(t *testing.T) {
 	for truncatedFor, want := range map[time.Duration]string{rewriteTime: "yes", 3 * flushInterval: "former user"} {
 		withProviders(t, func(d *testNode, l *ledger, _ *fakeProviders) {
