@@ -87,6 +87,8 @@ func inheritDescription(s *Site, p *Prediction, op Op) {
 	if attempt == nil { // there is nothing to restore
 		return
 	}
+	deleted := s.Deleted[op.Repo]
+	source := lastRestorable(deleted)
 	p.Attempt = func() {
 		attempt()
 		for _, life := range lives {
@@ -97,7 +99,7 @@ func inheritDescription(s *Site, p *Prediction, op Op) {
 	}
 	p.afterCommit(func() {
 		if op.Kind == "restore-repo" && len(r.Manifests) > manifests {
-			r.Description, r.mayInherit = lives[1].Description, nil
+			r.Description, r.mayInherit = deleted[source].Description, nil
 		}
 	})
 }

@@ -167,13 +167,7 @@ func restoreRepo(s *Site, p *Prediction, op Op) {
 		return
 	}
 	deleted, exists := s.Deleted[op.Repo], s.Repos[op.Repo] != nil
-	from := &Repo{}
-	last := len(deleted) - 1
-	for i, r := range deleted { // skip those with an empty trash
-		if len(r.trashed()) > 0 {
-			last = i
-		}
-	}
+	from, last := &Repo{}, lastRestorable(deleted)
 	if last >= 0 && slices.Contains(s.lives(op.User, op.Repo), deleted[last]) {
 		from = deleted[last]
 	}
@@ -197,4 +191,15 @@ func restoreRepo(s *Site, p *Prediction, op Op) {
 			s.restoreAliases(op.Repo, from)
 		}
 	}
+}
+
+// lastRestorable returns the index of the newest deleted repository with content in the trash, or else of the newest one.
+func lastRestorable(deleted []*Repo) int {
+	last := len(deleted) - 1
+	for i, r := range deleted {
+		if len(r.trashed()) > 0 {
+			last = i
+		}
+	}
+	return last
 }
