@@ -243,7 +243,9 @@ func (c Copier) copyObjects(ctx context.Context, names []string) error {
 			badSegment := errors.Is(err, errBadSegment) && !errors.Is(err, blobs.ErrNotFound)
 			damaged := badSegment || errors.Is(err, errBadSnapshot) || errors.Is(err, errUnreadable)
 			if damaged && c.skipped != nil {
-				c.skipped.add(name, err)
+				if c.skipped.isOfLatest(name) && !c.hasIntactCopy(ctx, name) {
+					c.skipped.add(err)
+				}
 				return nil
 			}
 			if errors.Is(err, errBadSegment) {

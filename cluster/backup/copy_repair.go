@@ -83,6 +83,15 @@ func (c Copier) checkReplaceable(ctx context.Context, name string, copied []byte
 		"the second store has other bytes under this name: find the damaged one with `pontoon backup verify latest`, and delete it")
 }
 
+// hasIntactCopy reports whether the second archive has a log segment, or the whole snapshot of a file, without damage.
+func (c Copier) hasIntactCopy(ctx context.Context, name string) bool {
+	if p, _ := parseName(name); p.First == 0 {
+		return verifySnapshot(ctx, c.Keys.Archive(c.To), p.Folder) == nil
+	}
+	copied, err := c.To.Get(ctx, name)
+	return err == nil && c.verifySegment(name, copied) == nil
+}
+
 // isIntactAuditFile reports whether a file is compressed, and matches the checksum of that format.
 func (c Copier) isIntactAuditFile(name string, stored []byte) bool {
 	packed, err := c.Keys.Decrypt(name, stored)

@@ -142,7 +142,7 @@ func (a *Regional) equalize(ctx context.Context, k *Keeper, keys crypt.Keys, reg
 // errLatestDamaged means that all copies were made, except for damaged files that a restore of the latest state needs.
 var errLatestDamaged = errors.New("the latest backup cannot be copied to all regions")
 
-// skippedFiles records whether a Copier has skipped a file of the latest snapshot, or of the log after it.
+// skippedFiles records whether a Copier has skipped a file that the second archive needs, of the latest snapshot or of the log after it.
 type skippedFiles struct {
 	latest Place
 
@@ -150,15 +150,17 @@ type skippedFiles struct {
 	err error
 }
 
-func (s *skippedFiles) add(name string, cause error) {
+// isOfLatest reports whether a restore of the latest state may need a file.
+func (s *skippedFiles) isOfLatest(name string) bool {
 	p, _ := parseName(name)
 	isOlder := p.Index < s.latest.Index
 	if p.First > 0 {
 		isOlder = p.Last <= s.latest.Index
 	}
-	if p.Incarnation < s.latest.Incarnation || isOlder {
-		return
-	}
+	return p.Incarnation >= s.latest.Incarnation && !isOlder
+}
+
+func (s *skippedFiles) add(cause error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.err = health.Advise(fmt.Errorf("%w: %w", errLatestDamaged, cause), "run `pontoon backup save`")

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -271,6 +272,38 @@ func TestCopiesOfAnUnreadableLatestBackupArePendingUntilTheNextBackup(t *testing
 			t.Error("copies are still pending")
 		}
 	})
+}
+
+func TestDamageInADrainingRegionIsPendingOnlyWithoutAnIntactCopy(t *testing.T) {
+	for name, c := range map[string]struct {
+		files   string
+		damaged []int
+		pending bool
+	}{
+		"log":                      {"/log/", []int{2}, false},
+		"snapshot":                 {chunkName(0), []int{2}, false},
+		"log in every region":      {"/log/", []int{0, 1, 2}, true},
+		"snapshot in every region": {chunkName(0), []int{0, 1, 2}, true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withRegions(t, func(t *testing.T, f *regionalFixture) {
+				f.write(1)
+				time.Sleep(5 * time.Second)
+				files := slices.DeleteFunc(f.names(f.Regional, Prefix), func(file string) bool { return !strings.Contains(file, c.files) })
+				for _, i := range c.damaged {
+					for _, file := range files {
+						f.regions[i].store.Change(file, func(body []byte) []byte { return body[:i+1] })
+					}
+				}
+				f.regions[2].readOnly.Store(true)
+				f.regions[2].draining.Store(true)
+				time.Sleep(time.Minute)
+				if got := f.Pending(t.Context()); got != c.pending {
+					t.Errorf("got pending %t, want %t", got, c.pending)
+				}
+			})
+		})
+	}
 }
 
 // BACKUP-5
