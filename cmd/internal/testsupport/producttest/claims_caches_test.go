@@ -56,6 +56,9 @@ func (c claimCall) configureCache(ctx context.Context) error {
 	}
 	keepsRemoved := c.Mode == "keep-removed-tags"
 	_, err := c.command(ctx, fmt.Sprintf("%s --keep %ds --min-age %s --keep-removed-tags=%t", command, c.N, minAge, keepsRemoved))
+	if err == nil {
+		c.cacheEvicts = c.N > 0
+	}
 	return err
 }
 

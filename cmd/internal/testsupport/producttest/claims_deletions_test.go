@@ -98,7 +98,11 @@ func (c claimCall) delete(ctx context.Context) error {
 }
 
 func (c claimCall) retain(ctx context.Context) error {
-	return c.checkUndo(ctx, "retention run --yes", append(c.storedRepos(ctx), model.CachedRepo)...)
+	repos := c.storedRepos(ctx)
+	if !c.cacheEvicts { // An image can be evicted before its last pull is reported, and no undo restores it.
+		repos = append(repos, model.CachedRepo)
+	}
+	return c.checkUndo(ctx, "retention run --yes", repos...)
 }
 
 func (c claimCall) collect(ctx context.Context) error {
