@@ -243,9 +243,7 @@ func (c Copier) copyObjects(ctx context.Context, names []string) error {
 			badSegment := errors.Is(err, errBadSegment) && !errors.Is(err, blobs.ErrNotFound)
 			damaged := badSegment || errors.Is(err, errBadSnapshot) || errors.Is(err, errUnreadable)
 			if damaged && c.skipped != nil {
-				if c.skipped.isOfLatest(name) && !c.hasIntactCopy(ctx, name) {
-					c.skipped.add(err)
-				}
+				c.skipped.add(name, err)
 				return nil
 			}
 			if errors.Is(err, errBadSegment) {

@@ -134,10 +134,13 @@ func (c Copier) replaceIfDamaged(ctx context.Context, name string) error {
 			return c.copyObjects(ctx, []string{name})
 		}
 	}
-	if isBad(err) { // The original is no better.
-		return nil
+	if !isBad(err) {
+		return err
 	}
-	return err
+	if c.skipped != nil { // The original is no better, but the two archives together may have an intact snapshot.
+		c.skipped.add(name, err)
+	}
+	return nil
 }
 
 // isUnusable reports whether err means that repeating a read with the same keys cannot succeed.

@@ -5,10 +5,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"path"
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/pontoon-registry/pontoon/blobs/crypt"
@@ -106,20 +108,28 @@ func (a *Regional) equalize(ctx context.Context, k *Keeper, keys crypt.Keys, reg
 	if err != nil {
 		return false, err
 	}
-	skipped := &skippedFiles{}
-	if latest := s.latest(); latest != nil {
-		skipped.latest, _ = parseName(latest.GetName() + manifestName)
+	var latest Place
+	if b := s.latest(); b != nil {
+		latest, _ = parseName(b.GetName() + manifestName)
 	}
 	targets := writable(regions)
 	hub, others := targets[0], targets[1:]
+	var damage atomic.Pointer[error]
 	transfer := func(ctx context.Context, from, to Region) error {
 		if err := to.Owns(ctx); err != nil { // A damaged copy is deleted.
 			return err
 		}
+		skipped := &skippedFiles{latest: latest, causes: map[string]error{}}
 		copier := Copier{From: from.Archive, To: to.Archive, ClusterID: s.clusterID, Keys: keys, skipped: skipped}
 		err := copier.copyNeeded(ctx, s)
-		if err == nil && from.Draining && len(others) == 0 {
-			a.repaired[from.Name], err = copier.replaceDamaged(ctx, s, a.repaired[from.Name])
+		repairs, repaired := err == nil && from.Draining && len(others) == 0, ""
+		if repairs {
+			repaired, err = copier.replaceDamaged(ctx, s, a.repaired[from.Name])
+		}
+		if damaged := copier.checkSkipped(ctx); damaged != nil {
+			damage.Store(&damaged) // The position stays, so that the next round finds the file again.
+		} else if repairs {
+			a.repaired[from.Name] = repaired
 		}
 		return err
 	}
@@ -136,34 +146,47 @@ func (a *Regional) equalize(ctx context.Context, k *Keeper, keys crypt.Keys, reg
 	writing = slices.ContainsFunc(s.rows, func(b meta.BackupItem) bool {
 		return b.GetPlace() == PlaceArchive && b.GetState() == metav1.BackupState_BACKUP_STATE_OPEN
 	})
-	return writing, cmp.Or(errors.Join(errs...), skipped.err)
+	err = errors.Join(errs...)
+	if damaged := damage.Load(); err == nil && damaged != nil {
+		err = *damaged
+	}
+	return writing, err
 }
 
 // errLatestDamaged means that all copies were made, except for damaged files that a restore of the latest state needs.
 var errLatestDamaged = errors.New("the latest backup cannot be copied to all regions")
 
-// skippedFiles records whether a Copier has skipped a file that the second archive needs, of the latest snapshot or of the log after it.
+// skippedFiles records the files of the latest snapshot, and of the log after it, that a Copier has skipped.
 type skippedFiles struct {
 	latest Place
 
-	mu  sync.Mutex // guards err while the Copier runs
-	err error
+	mu sync.Mutex // guards causes while the Copier runs
+	// causes has an error for each segment, and one for each snapshot under the name of its manifest.
+	causes map[string]error
 }
 
-// isOfLatest reports whether a restore of the latest state may need a file.
-func (s *skippedFiles) isOfLatest(name string) bool {
-	p, _ := parseName(name)
-	isOlder := p.Index < s.latest.Index
-	if p.First > 0 {
-		isOlder = p.Last <= s.latest.Index
+func (s *skippedFiles) add(name string, cause error) {
+	p, isBackup := parseName(name)
+	isOlder := p.Last <= s.latest.Index
+	if p.First == 0 {
+		name, isOlder = p.Folder+manifestName, p.Index < s.latest.Index
 	}
-	return p.Incarnation >= s.latest.Incarnation && !isOlder
-}
-
-func (s *skippedFiles) add(cause error) {
+	if !isBackup || p.Incarnation < s.latest.Incarnation || isOlder {
+		return
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.err = health.Advise(fmt.Errorf("%w: %w", errLatestDamaged, cause), "run `pontoon backup save`")
+	s.causes[name] = cause
+}
+
+// checkSkipped returns errLatestDamaged if the second archive has no intact copy of a skipped segment or snapshot.
+func (c Copier) checkSkipped(ctx context.Context) error {
+	for _, name := range slices.Sorted(maps.Keys(c.skipped.causes)) {
+		if !c.hasIntactCopy(ctx, name) {
+			return health.Advise(fmt.Errorf("%w: %w", errLatestDamaged, c.skipped.causes[name]), "run `pontoon backup save`")
+		}
+	}
+	return nil
 }
 
 // copyNeeded copies the kept snapshots, their log and the audit log. It skips expired backups, which a region still has after an

@@ -407,3 +407,27 @@ func TestTheLastRegionKeepsTheIntactCopyOfEachFile(t *testing.T) {
 		})
 	}
 }
+
+func TestTheLastRegionMustHaveAnIntactLatestSnapshot(t *testing.T) {
+	withRegions(t, func(t *testing.T, f *regionalFixture) {
+		for i := range 2 {
+			f.regions[i].store.Change(f.rows()[0].GetName()+chunkName(0), func(body []byte) []byte {
+				body = bytes.Clone(body)
+				body[len(body)/2+i] ^= 1
+				return body
+			})
+		}
+		f.regions[2].down.Store(true)
+		f.regions[1].readOnly.Store(true)
+		f.regions[1].draining.Store(true)
+		time.Sleep(time.Minute) // The job retries several times.
+		if !f.Pending(t.Context()) || !f.Damaged() {
+			t.Error("no copies are pending, but the last region cannot restore the latest backup")
+		}
+		time.Sleep(20 * time.Minute)
+		if f.Pending(t.Context()) {
+			t.Error("copies are still pending after the next backup")
+		}
+		f.expectCurrent(0)
+	})
+}
