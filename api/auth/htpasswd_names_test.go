@@ -148,6 +148,7 @@ func TestFileThatIsTruncatedAtTwoTicksIsNotEmptied(t *testing.T) {
 			d.wantPull(token, "yes")
 			time.Sleep(flushInterval - 2*moment)
 		}
+		d.wantPull(token, "yes")
 	})
 }
 

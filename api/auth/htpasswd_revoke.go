@@ -206,7 +206,7 @@ func (a *Authenticator) findRemovals(ctx context.Context, set *userSet) (removal
 			case inFile && a.isRowOutdated(set, s):
 				found.changedRows = append(found.changedRows, row)
 			case inFile:
-			case a.isRowOutdated(set, s), v.Access().HtpasswdLine(s.Subject, a.cfg.NodeID) == s.ID:
+			case a.isRowOutdated(set, s), a.cfg.Path != "" && v.Access().HtpasswdLine(s.Subject, a.cfg.NodeID) == s.ID:
 				found.missingRows = append(found.missingRows, row)
 			}
 			return true
