@@ -67,15 +67,25 @@ func TestRemovalEndsWithTheOnlyNodeThatRecordedIt(t *testing.T) {
 	})
 }
 
+// restartWithoutFile repeats the node's startup check of the htpasswd file, with the setting unset.
+func (d *testNode) restartWithoutFile() {
+	d.t.Helper()
+	d.cfg.Path = ""
+	users, err := openHtpasswd(d.cfg)
+	if err != nil {
+		d.t.Fatal(err)
+	}
+	d.users = users
+	if err := d.revokeLines(d.t.Context()); err != nil {
+		d.t.Fatal(err)
+	}
+}
+
 func TestImportAfterTheFileWasUnsetKeepsTokens(t *testing.T) {
 	withLocalUsers(t, func(c localCluster, one, _ *testNode) {
 		ann, token := entry(one.t, "ann", "ann"), as("ann", c.issue("user:ann", ""))
 		c.restart(one.t, "n1", ann)
-		one.cfg.Path = ""
-		var err error
-		one.users, err = openHtpasswd(one.cfg)
-		c.must(err)
-		c.must(one.revokeLines(one.t.Context()))
+		one.restartWithoutFile()
 		c.importFile([]byte(ann + entry(one.t, "ben", "namesake")))
 		one.wantPull(token, "yes")
 		one.wantPull(as("ben", "namesake"), "is wrong")

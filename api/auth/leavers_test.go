@@ -266,6 +266,21 @@ func TestRemovalWhileStoppedRevokesTheTokensOfOtherNodes(t *testing.T) {
 	})
 }
 
+func TestNodeWithoutAFileKeepsTheTokensOfOtherNodes(t *testing.T) {
+	withProviders(t, func(d *testNode, l *ledger, _ *fakeProviders) {
+		l.do(roleOfDan)
+		dan := entry(d.t, "dan", "first")
+		l.do("put_node {node {id: 'n1'}}")
+		l.do("put_node {node {id: 'n2'}}")
+		one := l.restart(d.t, "n1", dan)
+		other := l.restart(d.t, "n2", dan)
+		other.cfg.Sealer = sealerOf(oldKey)
+		token := other.bearer(as("dan", "first"))
+		one.restartWithoutFile()
+		other.wantPull(token, "yes")
+	})
+}
+
 func TestTruncatedFileDelaysARemoval(t *testing.T) {
 	for truncatedFor, want := range map[time.Duration]string{rewriteTime: "yes", 3 * flushInterval: "former user"} {
 		withProviders(t, func(d *testNode, l *ledger, _ *fakeProviders) {
