@@ -71,7 +71,7 @@ func (c Copier) checkReplaceable(ctx context.Context, name string, copied []byte
 	p, ok := parseName(name)
 	switch {
 	case ok && p.First == 0: // The folder has a random ID, so there is only one valid content.
-		return c.verifyOriginal(ctx, p.Folder)
+		return markBadOriginal(c.verifyOriginalFile(ctx, p))
 	case ok && isUnusable(c.verifySegment(name, copied)): // copyObject has verified the original.
 		return nil
 	case strings.HasPrefix(name, objectname.AuditPrefix) && !c.isIntactAuditFile(name, copied):
@@ -100,12 +100,14 @@ func (c Copier) isIntactAuditFile(name string, stored []byte) bool {
 }
 
 // replaceDamaged calls replaceIfDamaged for the files of copyNeeded after a name. It returns the last finished name, also with an error.
+// It compares the files of the latest backup in each call, so that c.skipped is complete.
 func (c Copier) replaceDamaged(ctx context.Context, s *backupState, after string) (string, error) {
 	isNeeded, prefixes := s.neededFiles(), []string{objectname.AuditPrefix, Prefix + c.ClusterID + "/"}
 	slices.Sort(prefixes)
 	for _, prefix := range prefixes {
 		for o, err := range c.From.List(ctx, prefix, "") {
-			if err == nil && o.Key > after && (prefix == objectname.AuditPrefix || isNeeded(o.Key)) {
+			isDue := o.Key > after || c.skipped.isOfLatest(o.Key)
+			if err == nil && isDue && (prefix == objectname.AuditPrefix || isNeeded(o.Key)) {
 				err = c.replaceIfDamaged(ctx, o.Key)
 			}
 			if err != nil {
@@ -134,20 +136,43 @@ func (c Copier) replaceIfDamaged(ctx context.Context, name string) error {
 			return c.copyObjects(ctx, []string{name})
 		}
 	}
-	if !isBad(err) {
-		return err
-	}
-	if c.skipped != nil { // The original is no better, but the two archives together may have an intact snapshot.
+	if isBad(err) { // The original is no better.
 		c.skipped.add(name, err)
+		return nil
 	}
-	return nil
+	return err
 }
 
 // isUnusable reports whether err means that repeating a read with the same keys cannot succeed.
 func isUnusable(err error) bool { return IsLost(err) || errors.Is(err, crypt.ErrNoKey) }
 
 func (c Copier) verifyOriginal(ctx context.Context, folder string) error {
-	err := verifySnapshot(ctx, c.Keys.Archive(c.From), folder)
+	return markBadOriginal(verifySnapshot(ctx, c.Keys.Archive(c.From), folder))
+}
+
+// verifyOriginalFile verifies one file of a snapshot in the first archive. The other files may be intact only in the second archive.
+func (c Copier) verifyOriginalFile(ctx context.Context, p Place) error {
+	originals := c.Keys.Archive(c.From)
+	m, err := readStoredManifest(ctx, originals, p)
+	if p.File == manifestName {
+		return err
+	}
+	if isUnusable(err) || blobs.IsUnreadable(err) {
+		m, err = readStoredManifest(ctx, c.Keys.Archive(c.To), p)
+	}
+	if err != nil {
+		return err
+	}
+	i := slices.IndexFunc(m.Chunks, func(chunk Chunk) bool { return chunk.Name == p.File })
+	if i < 0 {
+		return fileError(p.Folder+p.File, ErrAltered, "the manifest does not list it")
+	}
+	_, err = readChunkFrom(ctx, &bucketSource{archive: originals, folder: p.Folder}, m.Chunks[i])
+	return err
+}
+
+// markBadOriginal wraps the error of a verification in errBadSnapshot or errUnreadable, unless it is a failure of the store.
+func markBadOriginal(err error) error {
 	if isUnusable(err) {
 		return fmt.Errorf("%w: %w", errBadSnapshot, err)
 	}

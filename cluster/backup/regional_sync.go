@@ -108,10 +108,6 @@ func (a *Regional) equalize(ctx context.Context, k *Keeper, keys crypt.Keys, reg
 	if err != nil {
 		return false, err
 	}
-	var latest Place
-	if b := s.latest(); b != nil {
-		latest, _ = parseName(b.GetName() + manifestName)
-	}
 	targets := writable(regions)
 	hub, others := targets[0], targets[1:]
 	var damage atomic.Pointer[error]
@@ -119,17 +115,13 @@ func (a *Regional) equalize(ctx context.Context, k *Keeper, keys crypt.Keys, reg
 		if err := to.Owns(ctx); err != nil { // A damaged copy is deleted.
 			return err
 		}
-		skipped := &skippedFiles{latest: latest, causes: map[string]error{}}
-		copier := Copier{From: from.Archive, To: to.Archive, ClusterID: s.clusterID, Keys: keys, skipped: skipped}
+		copier := newRegionCopier(from, to, s, keys)
 		err := copier.copyNeeded(ctx, s)
-		repairs, repaired := err == nil && from.Draining && len(others) == 0, ""
-		if repairs {
-			repaired, err = copier.replaceDamaged(ctx, s, a.repaired[from.Name])
+		if err == nil && from.Draining && len(others) == 0 {
+			a.repaired[from.Name], err = copier.replaceDamaged(ctx, s, a.repaired[from.Name])
 		}
 		if damaged := copier.checkSkipped(ctx); damaged != nil {
-			damage.Store(&damaged) // The position stays, so that the next round finds the file again.
-		} else if repairs {
-			a.repaired[from.Name] = repaired
+			damage.Store(&damaged)
 		}
 		return err
 	}
@@ -153,6 +145,15 @@ func (a *Regional) equalize(ctx context.Context, k *Keeper, keys crypt.Keys, reg
 	return writing, err
 }
 
+// newRegionCopier returns a Copier that skips damaged files, and records them for checkSkipped.
+func newRegionCopier(from, to Region, s *backupState, keys crypt.Keys) Copier {
+	skipped := &skippedFiles{causes: map[string]error{}}
+	if latest := s.latest(); latest != nil {
+		skipped.latest, _ = parseName(latest.GetName() + manifestName)
+	}
+	return Copier{From: from.Archive, To: to.Archive, ClusterID: s.clusterID, Keys: keys, skipped: skipped}
+}
+
 // errLatestDamaged means that all copies were made, except for damaged files that a restore of the latest state needs.
 var errLatestDamaged = errors.New("the latest backup cannot be copied to all regions")
 
@@ -165,14 +166,22 @@ type skippedFiles struct {
 	causes map[string]error
 }
 
-func (s *skippedFiles) add(name string, cause error) {
+// isOfLatest reports whether a restore of the latest state may need a file.
+func (s *skippedFiles) isOfLatest(name string) bool {
 	p, isBackup := parseName(name)
-	isOlder := p.Last <= s.latest.Index
-	if p.First == 0 {
-		name, isOlder = p.Folder+manifestName, p.Index < s.latest.Index
+	isOlder := p.Index < s.latest.Index
+	if p.First > 0 {
+		isOlder = p.Last <= s.latest.Index
 	}
-	if !isBackup || p.Incarnation < s.latest.Incarnation || isOlder {
+	return isBackup && p.Incarnation >= s.latest.Incarnation && !isOlder
+}
+
+func (s *skippedFiles) add(name string, cause error) {
+	if !s.isOfLatest(name) {
 		return
+	}
+	if p, _ := parseName(name); p.First == 0 {
+		name = p.Folder + manifestName
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -273,6 +282,7 @@ func (a *Regional) OnlyIn(ctx context.Context, k *Keeper, region string) (int, e
 }
 
 // RepairFrom compares the named region's files with their copies in the oldest other store, and replaces the damaged copies.
+// It fails if a file of the latest backup is damaged in both stores, in different ways.
 func (a *Regional) RepairFrom(ctx context.Context, k *Keeper, keys crypt.Keys, region string) error {
 	regions := slices.SortedFunc(slices.Values(a.Available(ctx)), func(x, y Region) int { return cmp.Compare(x.ID, y.ID) })
 	from := slices.IndexFunc(regions, func(r Region) bool { return r.Name == region })
@@ -284,9 +294,11 @@ func (a *Regional) RepairFrom(ctx context.Context, k *Keeper, keys crypt.Keys, r
 	if err := cmp.Or(err, regions[to].Owns(ctx)); err != nil {
 		return err
 	}
-	copier := Copier{From: regions[from].Archive, To: regions[to].Archive, ClusterID: s.clusterID, Keys: keys}
+	copier := newRegionCopier(regions[from], regions[to], s, keys)
 	return a.call(ctx, regions[from], func(ctx context.Context) error {
-		_, err := copier.replaceDamaged(ctx, s, "")
-		return err
+		if _, err := copier.replaceDamaged(ctx, s, ""); err != nil {
+			return err
+		}
+		return copier.checkSkipped(ctx)
 	})
 }

@@ -40,6 +40,7 @@ func (r *testRegion) owns(context.Context) error {
 type regionalFixture struct {
 	*fixture
 	*Regional
+	keeper  *Keeper
 	regions [3]testRegion
 }
 
@@ -58,6 +59,7 @@ func withRegions(t *testing.T, fn func(*testing.T, *regionalFixture)) {
 		if err != nil {
 			w.t.Fatal(err)
 		}
+		f.keeper = k
 		ctx, cancel := context.WithCancel(w.t.Context())
 		var jobs sync.WaitGroup
 		defer jobs.Wait()
@@ -395,9 +397,7 @@ func TestTheLastRegionKeepsTheIntactCopyOfEachFile(t *testing.T) {
 				body[len(body)-5] ^= 1
 				f.check(errors.Join(err, store.Delete(ctx, name), store.Put(ctx, name, body)))
 			}
-			f.regions[2].down.Store(true)
-			f.regions[1].readOnly.Store(true)
-			f.regions[1].draining.Store(true)
+			f.drain()
 			time.Sleep(time.Minute)
 			for name, want := range intact {
 				if got, err := f.regions[0].store.Get(ctx, name); err != nil || !bytes.Equal(got, want) || f.Pending(ctx) {
@@ -408,21 +408,58 @@ func TestTheLastRegionKeepsTheIntactCopyOfEachFile(t *testing.T) {
 	}
 }
 
-func TestTheLastRegionMustHaveAnIntactLatestSnapshot(t *testing.T) {
+// flipBit damages a region's copy of a file without changing its size. The copies of two regions then differ.
+func (f *regionalFixture) flipBit(region int, name string) {
+	f.regions[region].store.Change(name, func(body []byte) []byte {
+		body = bytes.Clone(body)
+		body[len(body)/2+region] ^= 1
+		return body
+	})
+}
+
+// drain starts the removal of region 1, which leaves only region 0.
+func (f *regionalFixture) drain() {
+	f.regions[2].down.Store(true)
+	f.regions[1].readOnly.Store(true)
+	f.regions[1].draining.Store(true)
+}
+
+func TestTheLastRegionCombinesTwoDamagedCopiesOfASnapshot(t *testing.T) {
+	for _, files := range [][2]string{{chunkName(0), manifestName}, {manifestName, chunkName(0)}} {
+		withRegions(t, func(t *testing.T, f *regionalFixture) {
+			for region, file := range files {
+				f.flipBit(region, f.rows()[0].GetName()+file)
+			}
+			f.drain()
+			time.Sleep(time.Minute)
+			if f.Pending(t.Context()) {
+				t.Errorf("damage in %q: copies are pending", files)
+			}
+			f.expectCurrent(0)
+		})
+	}
+}
+
+func TestARemovalWaitsIfBothCopiesOfTheLatestSnapshotAreDamaged(t *testing.T) {
 	withRegions(t, func(t *testing.T, f *regionalFixture) {
-		for i := range 2 {
-			f.regions[i].store.Change(f.rows()[0].GetName()+chunkName(0), func(body []byte) []byte {
-				body = bytes.Clone(body)
-				body[len(body)/2+i] ^= 1
-				return body
-			})
+		for region := range 2 {
+			f.flipBit(region, f.rows()[0].GetName()+chunkName(0))
 		}
-		f.regions[2].down.Store(true)
-		f.regions[1].readOnly.Store(true)
-		f.regions[1].draining.Store(true)
+		const auditFiles = 100
+		for i := range auditFiles {
+			f.check(f.Put(t.Context(), fmt.Sprint(objectname.AuditPrefix, "c0/n1/", i), []byte("records")))
+		}
+		before := f.regions[1].faults.Calls("get")
+		f.drain()
 		time.Sleep(time.Minute) // The job retries several times.
+		if reads := f.regions[1].faults.Calls("get") - before; reads >= 2*auditFiles {
+			t.Errorf("%d reads: the retries compared the audit files again", reads)
+		}
 		if !f.Pending(t.Context()) || !f.Damaged() {
-			t.Error("no copies are pending, but the last region cannot restore the latest backup")
+			t.Error("the damage is not reported, but the last region cannot restore the latest backup")
+		}
+		if err := f.RepairFrom(t.Context(), f.keeper, crypt.Keys{}, "1"); !errors.Is(err, errLatestDamaged) {
+			t.Errorf("RepairFrom: got %v, want %v", err, errLatestDamaged)
 		}
 		time.Sleep(20 * time.Minute)
 		if f.Pending(t.Context()) {
