@@ -70,8 +70,10 @@ func (c Copier) repairSnapshot(ctx context.Context, folder string) error {
 func (c Copier) checkReplaceable(ctx context.Context, name string, copied []byte) error {
 	p, ok := parseName(name)
 	switch {
-	case ok && p.First == 0: // The folder has a random ID, so there is only one valid content.
+	case ok && p.First == 0 && c.skipped != nil: // Each region may have some of the intact files.
 		return markBadOriginal(c.verifyOriginalFile(ctx, p))
+	case ok && p.First == 0: // The folder has a random ID, so there is only one valid content.
+		return c.verifyOriginal(ctx, p.Folder)
 	case ok && isUnusable(c.verifySegment(name, copied)): // copyObject has verified the original.
 		return nil
 	case strings.HasPrefix(name, objectname.AuditPrefix) && !c.isIntactAuditFile(name, copied):
@@ -133,7 +135,10 @@ func (c Copier) replaceIfDamaged(ctx context.Context, name string) error {
 	if err == nil && !bytes.Equal(original, copied) {
 		err = c.checkReplaceable(ctx, name, copied)
 		if err == nil {
-			return c.copyObjects(ctx, []string{name})
+			err = c.copyObject(ctx, name)
+			if !errors.Is(err, errBadSegment) { // Only the original of a segment has not been verified yet.
+				return err
+			}
 		}
 	}
 	if isBad(err) { // The original is no better.

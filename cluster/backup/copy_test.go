@@ -110,6 +110,33 @@ func TestADamagedOriginalDoesNotReplaceItsCopy(t *testing.T) {
 	})
 }
 
+func TestAManifestIsNotReplacedForASnapshotThatCannotBeRestored(t *testing.T) {
+	withCopier(t, func(t *testing.T, c *copyFixture) {
+		c.check(c.CopySnapshots(t.Context(), c.rows()))
+		folder := c.rows()[0].GetName()
+		c.second.Change(folder+manifestName, flipLastByte)
+		c.check(c.second.Delete(t.Context(), folder+chunkName(0)))
+		c.store.Change(folder+chunkName(0), flipLastByte)
+		if err := c.CopySnapshots(t.Context(), c.rows()); !errors.Is(err, errBadSnapshot) {
+			t.Errorf("CopySnapshots = %v, want errBadSnapshot", err)
+		}
+	})
+}
+
+func TestAFailedReadOfAVerifiedOriginalIsNotSkipped(t *testing.T) {
+	withCopier(t, func(t *testing.T, c *copyFixture) {
+		c.check(c.CopySnapshots(t.Context(), c.rows()))
+		name := c.rows()[0].GetName() + manifestName
+		c.second.Change(name, flipLastByte)
+		c.skipped = &skippedFiles{causes: map[string]error{}}
+		const readForTheCopy = 3 // after those of the comparison and the verification
+		c.From = blobstest.NewFaultyArchive(c.store, blobstest.Fault{Action: "get", N: readForTheCopy, Before: errors.New("bad sector")})
+		if err := c.replaceIfDamaged(t.Context(), name); !errors.Is(err, errUnreadable) {
+			t.Errorf("got %v, want errUnreadable", err)
+		}
+	})
+}
+
 func TestAnUnreadableCopyIsReplaced(t *testing.T) {
 	withCopier(t, func(t *testing.T, c *copyFixture) {
 		names := []string{c.archiveWrite(1), c.rows()[0].GetName() + chunkName(0)}
