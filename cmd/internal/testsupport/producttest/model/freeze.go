@@ -27,10 +27,17 @@ func freezesFeature() Feature {
 		},
 		Probes:     func(*Site) []Op { return []Op{{Kind: "list-freezes", User: Operator}} },
 		CheckWrite: func(s *Site, p *Prediction, w Write) { s.checkNotFrozen(p, w.Repo, w.Image) },
-		Settle:     func(s *Site) { maps.DeleteFunc(s.Freezes, func(_ string, f Freeze) bool { return s.passed(f.Until) }) },
+		Settle:     settleFreezes,
 		DeleteProject: func(s *Site, project string) {
 			maps.DeleteFunc(s.Freezes, func(_ string, f Freeze) bool { return projectOf(f.Repos) == project })
 		},
+	}
+}
+
+func settleFreezes(s *Site) {
+	maps.DeleteFunc(s.Freezes, func(_ string, f Freeze) bool { return s.passed(f.Until) })
+	for _, f := range s.Freezes {
+		s.FrozenAt[f.Repos] = s.world.Now
 	}
 }
 
@@ -64,7 +71,8 @@ func freeze(s *Site, p *Prediction, op Op) {
 	}
 }
 
-// extendFrozenTrash keeps the trash from before a freeze for another day, which is longer than any run.
+// extendFrozenTrash keeps the trash from before the end of a freeze for another day, which is longer than any run.
+// A rename can bring entries from the time of the freeze.
 func (s *Site) extendFrozenTrash() {
 	for pattern, at := range s.FrozenAt {
 		for _, r := range s.allLives(pattern) {

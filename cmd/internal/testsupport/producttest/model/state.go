@@ -14,7 +14,7 @@ type Content struct {
 	Repos     map[string]*Repo
 	Deleted   map[string][]*Repo // deleted repositories, oldest first
 	Freezes   map[string]Freeze
-	FrozenAt  map[string]time.Duration // by pattern: the start of its last freeze
+	FrozenAt  map[string]time.Duration // by pattern: the last step during a freeze
 	Quotas    map[string]Quota         // by project, or *
 	Retention map[string]RetentionRule
 	Caches    map[string]*Cache  // by project
