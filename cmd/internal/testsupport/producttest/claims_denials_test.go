@@ -3,6 +3,7 @@ package producttest
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -88,7 +89,7 @@ func (c claimCall) checkStillDenied(ctx context.Context, before pullResults, eve
 
 // deleteAndRestore deletes and restores Repo. With the mode reuse, a push creates the repository again in between.
 func (c claimCall) deleteAndRestore(ctx context.Context) error {
-	before := c.readerPulls(ctx)
+	before, content := c.readerPulls(ctx), c.pullAll(ctx, model.Operator, c.Repo)
 	if _, err := c.command(ctx, "repo delete --yes "+c.Repo); err != nil {
 		return err
 	}
@@ -99,8 +100,25 @@ func (c claimCall) deleteAndRestore(ctx context.Context) error {
 		}
 	}
 	_, err := c.command(ctx, "repo restore --yes "+c.Repo)
+	if c.Mode == "reuse" && c.hasTagRule && err != nil {
+		// As in a push, an image whose tag is denied stays without it. A rule for that tag then applies only if the image is revoked.
+		restored := c.pullAll(ctx, model.Operator, c.Repo)
+		maps.DeleteFunc(before, func(t pullTarget, _ string) bool {
+			lostTags := content.isTagged(t.repo, t.image) && !restored.isTagged(t.repo, t.image)
+			return t.tag == "" && lostTags && !c.mayBeRevoked(ctx, t.image)
+		})
+	}
 	c.checkStillDenied(ctx, before, "the restore") // A failed command may have restored some images.
 	return err
+}
+
+// mayBeRevoked reports whether any repository has a revocation of the image or of an index that can contain it.
+func (c claimCall) mayBeRevoked(ctx context.Context, image string) bool {
+	res, err := c.asOperator().verdicts().ListExceptions(ctx, &adminv1.ListExceptionsRequest{})
+	c.checkRead(err)
+	return slices.ContainsFunc(res.GetRevocations(), func(r *adminv1.Revocation) bool {
+		return r.GetWhat() == "image" && includesImage(nameOf(r.GetId()), image)
+	})
 }
 
 // changeScanners restarts the site with other scanners, and then with the original one. A new scanner never reports.
