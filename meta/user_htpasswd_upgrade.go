@@ -121,7 +121,8 @@ func (t accounts) convertMarkers() {
 // checkMarker rejects a marker after finalization, when it would have no effect. The node then records a removal instead.
 func (t accounts) checkMarker(c *metav1.NotePassword) error {
 	if strings.Contains(c.GetId(), markerSeparator) && t.tx.system.GetVersion() >= version12 {
-		return conflict(metav1.Noun_NOUN_SECRET, "the upgrade was finalized before the removal of %s was recorded: try again", c.GetSubject())
+		return conflict(metav1.Noun_NOUN_SECRET,
+			"the upgrade was finalized before the removal of %s was recorded: try again", c.GetSubject())
 	}
 	return nil
 }
