@@ -5,12 +5,15 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/pontoon-registry/pontoon/cmd/internal/testsupport/producttest/model"
 	"github.com/pontoon-registry/pontoon/cmd/internal/testsupport/producttest/site"
+	"github.com/pontoon-registry/pontoon/meta/policy"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 	"github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1/adminv1connect"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
 const (
@@ -100,7 +103,7 @@ func (c claimCall) deleteAndRestore(ctx context.Context) error {
 		}
 	}
 	_, err := c.command(ctx, "repo restore --yes "+c.Repo)
-	if c.Mode == "reuse" && c.hasTagRule && err != nil {
+	if c.Mode == "reuse" && err != nil && c.hasTagRule(ctx) {
 		// As in a push, an image whose tag is denied stays without it. A rule for that tag then applies only if the image is revoked.
 		restored := c.pullAll(ctx, model.Operator, c.Repo)
 		maps.DeleteFunc(before, func(t pullTarget, _ string) bool {
@@ -110,6 +113,29 @@ func (c claimCall) deleteAndRestore(ctx context.Context) error {
 	}
 	c.checkStillDenied(ctx, before, "the restore") // A failed command may have restored some images.
 	return err
+}
+
+// hasTagRule reports whether a rule that is limited to some tags denies pulls from Repo.
+func (c claimCall) hasTagRule(ctx context.Context) bool {
+	registry, err := c.asOperator().verdicts().GetVerdictPolicy(ctx, &adminv1.GetVerdictPolicyRequest{})
+	c.checkRead(err)
+	name, _, _ := strings.Cut(c.Repo, "/")
+	policies := site.API(c.site.Operator(), adminv1connect.NewProjectPolicyServiceClient)
+	project, err := policies.GetProjectPolicy(ctx, &adminv1.GetProjectPolicyRequest{Project: name})
+	c.checkRead(err)
+	for _, p := range []*metav1.VerdictPolicy{registry.GetPolicy(), project.GetPolicy()} {
+		for _, r := range p.GetRequirements() {
+			if r.GetRefusePulls() && len(r.GetTags()) > 0 && policy.Covers(r.GetRepositories(), c.Repo) {
+				return true
+			}
+		}
+		for _, g := range p.GetGates() {
+			if g.GetRefusePulls() && len(g.GetTags()) > 0 && policy.Covers(g.GetRepositories(), c.Repo) {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 // mayBeRevoked reports whether any repository has a revocation of the image or of an index that can contain it.

@@ -88,7 +88,6 @@ func (c claimCall) changePolicy(ctx context.Context) error {
 	if err := c.send(ctx); err != nil {
 		return err
 	}
-	c.hasTagRule = c.hasTagRule || c.Tag != ""
 	c.checkAnnounced(ctx, before, preview.GetPulls())
 	return nil
 }

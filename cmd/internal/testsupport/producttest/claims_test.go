@@ -36,7 +36,6 @@ type claimRun struct {
 	purged      []string                      // the images that were emptied from a trash, with their platforms
 	deployed    []string                      // the pulled tags of model.BuildRepo, oldest first
 	hasScanner  bool
-	hasTagRule  bool // a policy has been limited to some tags
 	cacheEvicts bool // by age
 	gatewayURL  string
 	outageMode  atomic.Pointer[string] // of the gateway; nil while it works
