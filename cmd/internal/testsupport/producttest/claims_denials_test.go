@@ -10,7 +10,6 @@ import (
 
 	"github.com/pontoon-registry/pontoon/cmd/internal/testsupport/producttest/model"
 	"github.com/pontoon-registry/pontoon/cmd/internal/testsupport/producttest/site"
-	"github.com/pontoon-registry/pontoon/meta/policy"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 	"github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1/adminv1connect"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
@@ -115,7 +114,7 @@ func (c claimCall) deleteAndRestore(ctx context.Context) error {
 	return err
 }
 
-// hasTagRule reports whether a rule that is limited to some tags denies pulls from Repo.
+// hasTagRule reports whether the registry or the project of Repo has a rule that denies only pulls of some tags.
 func (c claimCall) hasTagRule(ctx context.Context) bool {
 	registry, err := c.asOperator().verdicts().GetVerdictPolicy(ctx, &adminv1.GetVerdictPolicyRequest{})
 	c.checkRead(err)
@@ -125,12 +124,12 @@ func (c claimCall) hasTagRule(ctx context.Context) bool {
 	c.checkRead(err)
 	for _, p := range []*metav1.VerdictPolicy{registry.GetPolicy(), project.GetPolicy()} {
 		for _, r := range p.GetRequirements() {
-			if r.GetRefusePulls() && len(r.GetTags()) > 0 && policy.Covers(r.GetRepositories(), c.Repo) {
+			if r.GetRefusePulls() && len(r.GetTags()) > 0 {
 				return true
 			}
 		}
 		for _, g := range p.GetGates() {
-			if g.GetRefusePulls() && len(g.GetTags()) > 0 && policy.Covers(g.GetRepositories(), c.Repo) {
+			if g.GetRefusePulls() && len(g.GetTags()) > 0 {
 				return true
 			}
 		}
