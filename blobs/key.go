@@ -99,3 +99,18 @@ func checkElement(e string) error {
 func isLowerOrDigit(c byte) bool {
 	return (c >= 'a' && c <= 'z') || (c >= '0' && c <= '9')
 }
+
+// TestEpoch is the folder of test objects, with which nodes check that they share a store. It is not the epoch of any cluster.
+const TestEpoch = "probe"
+
+// TestKey returns the key of a test object. Each has its own folder, because NFS clients cache missing names. The ID consists of
+// the characters a-z and 0-9.
+func TestKey(id string) string {
+	return Name{Epoch: TestEpoch, Upload: "copy" + id, Attempt: "test"}.Key(0)
+}
+
+// IsTestKey reports whether TestKey returns the key.
+func IsTestKey(key string) bool {
+	name, _, err := ParseKey(key)
+	return err == nil && key == TestKey(strings.TrimPrefix(name.Upload, "copy"))
+}

@@ -16,7 +16,7 @@
 //     deletion delay has passed, or that it is a superseded piece of an upload (GC-6).
 //   - GC-7: an object that the metadata does not record is deleted only if it was listed before the view began, is older
 //     than 24 h by the store's timestamp, and belongs to this cluster's epoch or to an epoch that an operator released
-//     for deletion. A cycle must be running in that view.
+//     for deletion. A cycle must be running in that view. Test objects (blobs.TestKey) hold no data, and need only the age.
 //   - Nothing is deleted until the ownership marker has proved that the store belongs to this cluster, and records the
 //     log index up to which keys may have been deleted (GC-9).
 //   - GC-10: a key is deleted from a region's store only after that region's nodes have applied its marking, so a region that

@@ -333,6 +333,26 @@ func TestALateWriteIsAnOrphan(t *testing.T) {
 	})
 }
 
+func TestOnlyOldTestObjectsAreDeleted(t *testing.T) {
+	inBubble(t, func(t *testing.T, w *fixture) {
+		put := func(key string) string {
+			if err := w.store.PutKey(t.Context(), key, 1, strings.NewReader("1")); err != nil {
+				t.Fatal(err)
+			}
+			return key
+		}
+		cfg := w.config()
+		cfg.UnsafeShort, cfg.OrphanAge = true, time.Second
+		put(blobs.TestKey("old"))
+		otherFolder, otherName := put(blobs.TestEpoch+"/another/test"), put(blobs.TestEpoch+"/copyx/other")
+		time.Sleep(minTestObjectAge)
+		inUse := put(blobs.TestKey("young"))
+		time.Sleep(10 * time.Second)
+		w.cycle(cfg)
+		expectKeys(t, w, otherFolder, otherName, inUse)
+	})
+}
+
 // TestCollectorBacksOffWhenThrottled checks that the collector makes few calls to a throttling store, reports the
 // problem, and leaves the remaining work to the next cycle.
 func TestCollectorBacksOffWhenThrottled(t *testing.T) {

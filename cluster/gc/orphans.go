@@ -61,7 +61,7 @@ func (r *cycleRun) sweepOrphans(ctx context.Context) error {
 			return err
 		}
 	}
-	return nil
+	return r.sweepTestObjects(ctx)
 }
 
 // requireOwnership returns errHalted unless the store is proved to belong to this cluster.

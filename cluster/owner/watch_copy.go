@@ -9,15 +9,12 @@ import (
 	"strings"
 	"time"
 
+	"github.com/pontoon-registry/pontoon/blobs"
 	"github.com/pontoon-registry/pontoon/meta"
 )
 
-const (
-	// testObjectPrefix starts the keys of askForTestObject. Each has its own folder, because NFS clients cache missing names.
-	testObjectPrefix = "probe/copy"
-	// mountTimeout limits the time by which a member that does not respond delays checkMount.
-	mountTimeout = time.Second
-)
+// mountTimeout limits the time by which a member that does not respond delays checkMount.
+const mountTimeout = time.Second
 
 // AcceptCopy makes later checks accept the store even if it is a copy.
 func (w *Watch) AcceptCopy() {
@@ -150,7 +147,7 @@ func (w *Watch) compareWithOriginal(ctx context.Context, local Sight, original s
 
 // askForTestObject returns the other members' observations of a new object in this node's store, or nil if it cannot be written.
 func (w *Watch) askForTestObject(ctx context.Context) []Sight {
-	store, key := w.store.Load(), testObjectPrefix+strings.ToLower(rand.Text())+"/test"
+	store, key := w.store.Load(), blobs.TestKey(strings.ToLower(rand.Text()))
 	if w.cluster.Writers == nil || store.Keys.PutKey(ctx, key, 1, strings.NewReader("1")) != nil {
 		return nil
 	}
@@ -158,7 +155,7 @@ func (w *Watch) askForTestObject(ctx context.Context) []Sight {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), checkTimeout)
 	defer cancel()
 	if err := store.Blobs.Delete(ctx, key); err != nil {
-		w.log.Debug("a test object was not deleted", "key", key, "error", err)
+		w.log.Debug("a test object is left for garbage collection", "key", key, "error", err)
 	}
 	return others
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"strings"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -170,7 +169,7 @@ func (s *storeService) Look(ctx context.Context, req *clusterv1.LookRequest) (*c
 	if err != nil {
 		return nil, status.Errorf(codes.FailedPrecondition, "the store of this node is not responding: %v", err)
 	}
-	lacksTest := slices.Contains(sight.sizes, -1) && strings.HasPrefix(req.GetKeys()[0], testObjectPrefix)
+	lacksTest := slices.Contains(sight.sizes, -1) && blobs.IsTestKey(req.GetKeys()[0])
 	if lacksTest && s.watch.Problem() != "" { // A rejected copy must not make the original look like a copy.
 		return nil, status.Error(codes.FailedPrecondition, "this node has the wrong store")
 	}
