@@ -343,11 +343,14 @@ func TestOnlyOldTestObjectsAreDeleted(t *testing.T) {
 		}
 		cfg := w.config()
 		cfg.UnsafeShort, cfg.OrphanAge = true, time.Second
-		put(blobs.TestKey("old"))
+		old := put(blobs.TestKey("old"))
 		otherFolder, otherName := put(blobs.TestEpoch+"/another/test"), put(blobs.TestEpoch+"/copyx/other")
 		time.Sleep(minTestObjectAge)
 		inUse := put(blobs.TestKey("young"))
 		time.Sleep(10 * time.Second)
+		if items := w.plan(cfg, PlanOptions{}); len(items) != 1 || items[0].What != DeleteOrphan || items[0].Key != old {
+			t.Errorf("the dry run: %v", items)
+		}
 		w.cycle(cfg)
 		expectKeys(t, w, otherFolder, otherName, inUse)
 	})

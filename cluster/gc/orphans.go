@@ -19,6 +19,8 @@ var errHalted = errors.New("the phase is over")
 // Bytes that precede their upload's row are not accepted once a cycle has run (GC-1). A listed object therefore belongs
 // either to an upload in the view or can never be committed. It is garbage unless its upload is open or its key has a
 // row. It must also be older than Config.OrphanAge, and be sealed or released (GC-11).
+//
+// The phase also deletes old test objects, which the metadata never records.
 func (r *cycleRun) runOrphans(ctx context.Context) error {
 	original, resumeAt := r.Collector, r.loadCursor().Region
 	defer func() { r.Collector = original }()

@@ -85,6 +85,9 @@ func (c *Collector) Plan(ctx context.Context, o PlanOptions, report func(Item) e
 				return fmt.Errorf("%s of epoch %s: %w", p.inRegion("plan orphans"), epoch, err)
 			}
 		}
+		if err := p.planTestObjects(ctx); err != nil {
+			return fmt.Errorf("%s: %w", p.inRegion("plan test objects"), err)
+		}
 	}
 	return nil
 }
