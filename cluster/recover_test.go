@@ -80,6 +80,7 @@ func TestRecoveryKeepsLogAndRejectsOldMembers(t *testing.T) {
 		}
 
 		// The two old members must stop although they form a majority of the old cluster. New nodes can join.
+		time.Sleep(time.Second) // A member that starts at the same instant as the recovered node takes the recovery for a drill.
 		_, gossip := alone.Addresses()
 		for _, cfg := range cfgs[1:] {
 			cfg.Join, cfg.Expect = []string{gossip}, 3
