@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 	"net/http"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -207,19 +208,25 @@ type uploading struct {
 	workload *workload
 	began    time.Time
 	damaged  int64
+	// hasChunks is true once a chunk was acknowledged.
+	hasChunks bool
 }
 
 func (c *workload) uploading() uploading {
-	return uploading{c, time.Now(), c.testbed.corruptedResponses()}
+	return uploading{workload: c, began: time.Now(), damaged: c.testbed.corruptedResponses()}
 }
 
 // allowedStatuses returns the acceptable statuses for a request of the upload. 404 is acceptable only if an S3 response was
-// corrupted meanwhile or the upload may have expired.
-func (u uploading) allowedStatuses(status int) []int {
-	if time.Since(u.began) < testbedUploadTTL-3*time.Second && u.workload.testbed.corruptedResponses() == u.damaged {
-		return []int{status}
+// corrupted meanwhile, if the upload may have expired, or if its chunks are in an unreachable regional store
+// (deploy/docs/reference/regions.md).
+func (u uploading) allowedStatuses(o check.Operation, status int) []int {
+	isCorrupted := u.workload.testbed.corruptedResponses() != u.damaged
+	mayBeExpired := time.Since(u.began) >= testbedUploadTTL-3*time.Second
+	isCutOff := u.hasChunks && hasRegionStores() && strings.Contains(o.Error, "the store of its region is unreachable")
+	if isCorrupted || mayBeExpired || isCutOff {
+		return []int{status, http.StatusNotFound}
 	}
-	return []int{status, http.StatusNotFound}
+	return []int{status}
 }
 
 // provideBlob provides a blob as real clients do: it checks whether the blob exists, may try to mount it, and otherwise uploads
@@ -262,18 +269,19 @@ func (v *workloadClient) provideBlob(ctx context.Context, s *imagePool, repo str
 			asked := time.Now()
 			a, o := v.do(ctx, check.Operation{Class: check.UploadBlob, Kind: "upload-patch", Repo: "images", Key: repo, Input: digest},
 				request{method: http.MethodPatch, path: location, header: header, body: content[cut[0]:cut[1]]})
-			v.checkStatus(o, begin.allowedStatuses(http.StatusAccepted)...)
+			v.checkStatus(o, begin.allowedStatuses(o, http.StatusAccepted)...)
 			if a.Status != http.StatusAccepted {
 				return false
 			}
 			location, begin.began = a.Header.Get("Location"), asked // each request renews the upload
+			begin.hasChunks = true
 		}
 		s.updateCounts(func(c *poolCounts) { c.chunked++ })
 		content = []byte{}
 	}
 	_, o = v.do(ctx, check.Operation{Class: check.UploadBlob, Kind: check.BlobPut, Repo: "images", Key: repo, Input: digest},
 		request{method: http.MethodPut, path: harness.WithQuery(location, "digest="+digest), header: contentType("application/octet-stream"), body: content})
-	v.checkStatus(o, begin.allowedStatuses(http.StatusCreated)...)
+	v.checkStatus(o, begin.allowedStatuses(o, http.StatusCreated)...)
 	if o.Status == http.StatusCreated {
 		s.updateCounts(func(c *poolCounts) { c.uploaded++ })
 	}

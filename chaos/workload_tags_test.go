@@ -133,7 +133,7 @@ func (v *workloadClient) pushBlob(ctx context.Context, repo string, content []by
 	}
 	_, o = v.do(ctx, check.Operation{Class: check.UploadBlob, Kind: check.BlobPut, Repo: "uploads", Key: repo, Input: harness.DigestOf(content)},
 		request{method: http.MethodPut, path: harness.WithQuery(a.Header.Get("Location"), "digest="+harness.DigestOf(content)), header: contentType("application/octet-stream"), body: content})
-	v.checkStatus(o, append(begin.allowedStatuses(http.StatusCreated), denials...)...)
+	v.checkStatus(o, append(begin.allowedStatuses(o, http.StatusCreated), denials...)...)
 	return o.Status == http.StatusCreated
 }
 
