@@ -48,8 +48,12 @@ type htpasswdFile struct {
 	// again.
 	rescanLines atomic.Bool
 
-	mu   sync.Mutex // guards seen and serializes reloads
+	mu   sync.Mutex // guards the fields below, and serializes reloads
 	seen fileState
+	// removalTimes has the missing names whose removal is not recorded yet, and the time from which each counts as removed.
+	removalTimes map[string]time.Time
+	// withholds is true if current lacks a line of the file, because of removalTimes.
+	withholds bool
 }
 
 // fileState describes the file as it was last read.
@@ -77,7 +81,7 @@ func openHtpasswd(c Config) (*htpasswdFile, error) {
 	p := &htpasswdFile{
 		path: c.Path, log: c.Log, queue: newVerifyQueue(runtime.GOMAXPROCS(0), c.Wait), throttle: newThrottle(),
 		ttl: c.Remember, start: time.Now(), changed: make(chan struct{}, 1), matches: passwords.Hash.Matches,
-		quick: newQuickQueue(runtime.GOMAXPROCS(0), c.Wait), allowEmpty: c.AllowEmptyFile,
+		quick: newQuickQueue(runtime.GOMAXPROCS(0), c.Wait), allowEmpty: c.AllowEmptyFile, removalTimes: map[string]time.Time{},
 	}
 	_, _ = rand.Read(p.key[:]) // crypto/rand never fails
 	if c.Path == "" {
@@ -95,6 +99,7 @@ func openHtpasswd(c Config) (*htpasswdFile, error) {
 
 // install activates a file's users and logs its invalid lines.
 func (p *htpasswdFile) install(users map[string][]byte, seen fileState) {
+	p.withholdReusedNames(users, seen.names)
 	set := newUserSet(users, p.ttl, p.current.Load())
 	set.names = seen.names
 	p.current.Store(set)

@@ -1,12 +1,19 @@
 package auth
 
 import (
+	"context"
 	"log/slog"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/pontoon-registry/pontoon/meta"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
+
+const roleOfAnn = "apply_policy {sections: 'rules' policy {rules {name: 'r' who: 'user:ann' role: 'admin' repositories: '**'}}}"
 
 func TestTokensResumeIfTheNodesHadDifferentSalts(t *testing.T) {
 	for _, confirmed := range []bool{true, false} {
@@ -96,7 +103,7 @@ func TestReplacedLineIsLogged(t *testing.T) {
 func TestNamesakeBeforeFinalizationIsReportedAndThenRejected(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLedgerAtVersion11(t)
-		l.do("apply_policy {sections: 'rules' policy {rules {name: 'r' who: 'user:ann' role: 'admin' repositories: '**'}}}")
+		l.do(roleOfAnn)
 		d := l.newNode(t, "n1").run()
 		d.setFile("")
 		d.setFile(entry(t, "ann", "namesake"))
@@ -141,4 +148,81 @@ func TestConfirmationDoesNotRestoreTheLineOfADeletedUser(t *testing.T) {
 			l.restart(t, node, leaver).wantPull(as("ann", "ann"), "former user")
 		}
 	})
+}
+
+// AUTH-6
+func TestRemovalIsRecordedWhileTheFileKeepsChanging(t *testing.T) {
+	for _, node := range []string{"running", "starting"} {
+		t.Run(node, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				l := newLedger(t)
+				l.do(roleOfAnn)
+				leaver := as("ann", l.issue("user:ann", ""))
+				d := l.restart(t, "n1", entry(t, "ann", "ann"))
+				rewrite(t, d.cfg.Path, entry(t, "ben", "ben"))
+				if node == "starting" {
+					d = l.newNodeWithFile(t, "n1", d.cfg.Path)
+				}
+				d.run()
+				for range (maxRewriteTime + 2*flushInterval) / time.Second {
+					rewrite(t, d.cfg.Path, entry(t, "ben", "ben")) // with a new salt
+					time.Sleep(time.Second)
+					synctest.Wait() // The node must not read the file while rewrite has truncated it.
+				}
+				d = l.restart(t, "n1", entry(t, "ann", "namesake"))
+				d.wantPull(leaver, "suspended")
+				d.wantPull(as("ann", "namesake"), "former user")
+			})
+		})
+	}
+}
+
+// unreachableLedger fails proposals while down is true, and also reads that need a quorum if failsReads is true.
+type unreachableLedger struct {
+	*ledger
+	down       *atomic.Bool
+	failsReads bool
+}
+
+var errNoQuorum = meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_CLUSTER, "no quorum")
+
+func (l unreachableLedger) Propose(ctx context.Context, c *metav1.Command) (*metav1.Result, error) {
+	if l.down.Load() {
+		return nil, errNoQuorum
+	}
+	return l.ledger.Propose(ctx, c)
+}
+
+func (l unreachableLedger) View(ctx context.Context, read meta.Read, fn func(*meta.View) error) error {
+	if l.down.Load() && l.failsReads && !read.Local {
+		return errNoQuorum
+	}
+	return l.ledger.View(ctx, read, fn)
+}
+
+// AUTH-6
+func TestNameThatIsReusedWithoutAQuorumGetsNoRolesOrTokens(t *testing.T) {
+	for name, failsReads := range map[string]bool{"stale reads": false, "no reads": true} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				l, down := newLedger(t), &atomic.Bool{}
+				l.do(roleOfAnn)
+				leaver, dan := as("ann", l.issue("user:ann", "")), entry(t, "dan", "dan")
+				d := l.restart(t, "n1", entry(t, "ann", "ann")+dan)
+				d.cfg.Ledger = unreachableLedger{l, down, failsReads}
+				down.Store(true)
+				d.run().setFile("")
+				d.setFile(entry(t, "ann", "namesake") + dan + entry(t, "eve", "eve"))
+				if users := d.users.snapshot().names; users["ann"] || !users["dan"] || !users["eve"] {
+					t.Errorf("only the reused name must wait for a quorum, but the users are %v", users)
+				}
+				down.Store(false)
+				time.Sleep(2 * flushInterval)
+				d.wantPull(leaver, "suspended")
+				d.wantPull(as("ann", "namesake"), "former user")
+				l.do(confirmAnn)
+				d.wantPull(as("ann", "namesake"), "yes")
+			})
+		})
+	}
 }

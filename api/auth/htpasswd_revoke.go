@@ -192,7 +192,17 @@ type removals struct {
 	replaced    []string
 }
 
-func (r removals) hasMissingUsers() bool { return len(r.missingRows)+len(r.users)+len(r.markers) > 0 }
+// missingSubjects returns the users whose removal must be recorded. A subject can be repeated.
+func (r removals) missingSubjects() []string {
+	subjects := slices.Collect(maps.Keys(r.users))
+	for _, row := range r.missingRows {
+		subjects = append(subjects, row.GetSubject())
+	}
+	for _, marker := range r.markers {
+		subjects = append(subjects, marker.GetSubject())
+	}
+	return subjects
+}
 
 func (a *Authenticator) findRemovals(ctx context.Context, set *userSet) (removals, error) {
 	var found removals
@@ -224,7 +234,7 @@ func (a *Authenticator) findRemovals(ctx context.Context, set *userSet) (removal
 }
 
 // revokeLines revokes the rows of lines that this node no longer has, and records the removed users. If users are missing, it
-// first waits for rewriteTime. After one complete run, it does nothing until the file changes.
+// first waits until they count as removed. After one complete run, it does nothing until the file changes.
 func (a *Authenticator) revokeLines(ctx context.Context) error {
 	set := a.users.snapshot()
 	if a.users.rescanLines.Swap(false) {
@@ -234,25 +244,28 @@ func (a *Authenticator) revokeLines(ctx context.Context) error {
 		return nil
 	}
 	found, err := a.findRemovals(ctx, set)
+	if err == nil {
+		err = a.revokeRows(ctx, found.changedRows)
+	}
+	missing := found.missingSubjects()
+	if err != nil && !a.cfg.Standby { // Without the metadata, the earlier versions of the file show who is missing.
+		missing = append(missing, set.missingSubjects()...)
+	}
+	if len(missing) > 0 && !a.users.awaitRemoval(ctx, set, missing) {
+		return err // the next version of the file inherits the former lines
+	}
+	if err == nil && len(missing) > 0 {
+		err = a.recordMissingUsers(ctx, set)
+	}
 	if err != nil {
 		return err
-	}
-	if err := a.revokeRows(ctx, found.changedRows); err != nil {
-		return err
-	}
-	if found.hasMissingUsers() {
-		if !a.users.staysUnchanged(ctx, set) {
-			return nil // the next version of the file inherits the former lines
-		}
-		if err := a.recordMissingUsers(ctx, set); err != nil {
-			return err
-		}
 	}
 	if len(found.replaced) > 0 {
 		a.cfg.Log.Warn("htpasswd: changed lines count as password changes, and keep their roles and tokens: for another person, "+
 			"remove the line, run `pontoon user delete NAME --remove-roles`, and add it again", "users", strings.Join(found.replaced, ", "))
 	}
 	set.revoked.Store(true)
+	a.users.finishRemovals(set)
 	return nil
 }
 
@@ -285,29 +298,22 @@ func (a *Authenticator) revokeRows(ctx context.Context, rows []*metav1.RevokeSec
 	return nil
 }
 
-// rewriteTime is how long a changed file must stay the same before its missing users count as removed, because tools write a file
-// in several steps.
-const rewriteTime = 2 * time.Second
-
-// staysUnchanged waits for rewriteTime, and reports whether the file is still the same. Comparing the sets is not enough,
-// because an invalid file, such as a truncated one, leaves the previous set in use.
-func (p *htpasswdFile) staysUnchanged(ctx context.Context, set *userSet) bool {
-	before := p.seenSum()
-	select {
-	case <-ctx.Done():
-		return false
-	case <-time.After(rewriteTime):
-		p.reloadIfChanged()
-		return p.current.Load() == set && p.seenSum() == before
-	}
-}
-
 func (u *userSet) lineOf(subject string) string {
 	return u.lines[strings.TrimPrefix(subject, policy.KindUser)]
 }
 
 func (u *userSet) hasSubject(subject string) bool {
 	return u.names[strings.TrimPrefix(subject, policy.KindUser)]
+}
+
+// missingSubjects returns the users of the former lines who are not in this version.
+func (u *userSet) missingSubjects() (subjects []string) {
+	for _, name := range u.former {
+		if !u.names[name] {
+			subjects = append(subjects, policy.KindUser+name)
+		}
+	}
+	return subjects
 }
 
 // leaverCheck schedules recordLeavers.
