@@ -12,6 +12,8 @@ import (
 //	add ──► filling ── scanned and copied ──► filled ── remove ──► draining ── scanned ──► (none)
 //	           ▲                                │
 //	           └──── claim ──── new ◄── lose ───┘
+//
+// The states concern only the live layers, so that the two-copy rule does not wait for backups. AwaitsBackups tracks the rest of a fill.
 
 // regionScanPage is the number of blobs in one step of a scan.
 const regionScanPage = 500
@@ -53,6 +55,9 @@ func (t regions) changeStore(c *metav1.ChangeRegionStore) (*metav1.Result, error
 		t.claim(s, store, c)
 	case step == metav1.RegionStoreStep_REGION_STORE_STEP_SCAN:
 		t.scan(s, store)
+	case step == metav1.RegionStoreStep_REGION_STORE_STEP_CONFIRM_BACKUPS && t.tx.system.GetVersion() >= version12:
+		store.AwaitsBackups = false
+		t.save(s)
 	default:
 		return nil, invalid(metav1.Noun_NOUN_STORE, "region %q: unknown step %d", clip(c.GetRegion()), step)
 	}
@@ -156,6 +161,7 @@ func (t regions) startScan(store *metav1.RegionStore, state metav1.RegionStoreSt
 	store.State, store.Changed = state, t.tx.stamp()
 	store.Scanning, store.ScannedThrough = true, nil
 	store.Lost = false
+	store.AwaitsBackups = state == storeFilling && t.tx.system.GetVersion() >= version12
 }
 
 // nextScanPage returns at most n blobs that a store's scan can finish now, and reports whether more remain. The scan of a

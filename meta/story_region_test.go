@@ -55,6 +55,9 @@ var regionViews = map[string]func(*View, args) (string, error){
 		for _, s := range v.RegionStores().GetStores() {
 			out += fmt.Sprintf("\n%s id=%d %s can-scan=%t pending=%d bytes=%d backlog=%d", s.GetRegion(), s.GetId(),
 				strings.TrimPrefix(s.GetState().String(), "REGION_STORE_STATE_"), v.CanScanRegion(s), s.GetPending().GetBlobs(), s.GetPending().GetBytes(), s.GetBacklog())
+			if s.GetAwaitsBackups() {
+				out += " awaits-backups"
+			}
 			queue, _, _ := v.RegionCopies(s.GetRegion(), nil, 10)
 			for _, c := range queue {
 				out += " " + c.GetKey()

@@ -21,6 +21,9 @@ import (
 const (
 	// copyWorkers is the number of objects that are copied concurrently. Each is held in memory twice.
 	copyWorkers = 4
+	// smallCopyWorkers replaces copyWorkers for objects of at most smallObject bytes. An audit archive has thousands of them, and
+	// the round trips to another region limit their rate.
+	smallCopyWorkers, smallObject = 32, 256 << 10
 	// copyBatch is the number of objects that CopyMissing collects, and of log segments after which CopyNewest returns.
 	copyBatch = 64
 )
@@ -209,7 +212,7 @@ func (c Copier) CopyMissing(ctx context.Context, prefix string, match func(name 
 		}
 		return listErr
 	}
-	var batch []string
+	var batch []blobs.Object
 	for o, err := range c.From.List(ctx, prefix, "") {
 		if err == nil {
 			err = skipUntil(o.Key)
@@ -219,7 +222,7 @@ func (c Copier) CopyMissing(ctx context.Context, prefix string, match func(name 
 		}
 		exists := more && copied.Key == o.Key
 		if match(o.Key) && (!exists || copied.Size != o.Size) {
-			batch = append(batch, o.Key)
+			batch = append(batch, o)
 		}
 		if exists {
 			copied, listErr, more = next()
@@ -234,16 +237,20 @@ func (c Copier) CopyMissing(ctx context.Context, prefix string, match func(name 
 	return errors.Join(c.copyObjects(ctx, batch), skipUntil(""))
 }
 
-func (c Copier) copyObjects(ctx context.Context, names []string) error {
+func (c Copier) copyObjects(ctx context.Context, objects []blobs.Object) error {
+	workers := smallCopyWorkers
+	if slices.ContainsFunc(objects, func(o blobs.Object) bool { return o.Size > smallObject }) {
+		workers = copyWorkers
+	}
 	group, ctx := errgroup.WithContext(ctx)
-	group.SetLimit(copyWorkers)
-	for _, name := range names {
+	group.SetLimit(workers)
+	for _, o := range objects {
 		group.Go(func() error {
-			err := c.copyObject(ctx, name)
+			err := c.copyObject(ctx, o.Key)
 			badSegment := errors.Is(err, errBadSegment) && !errors.Is(err, blobs.ErrNotFound)
 			damaged := badSegment || errors.Is(err, errBadSnapshot) || errors.Is(err, errUnreadable)
 			if damaged && c.skipped != nil {
-				c.skipped.add(name, err)
+				c.skipped.add(o.Key, err)
 				return nil
 			}
 			if errors.Is(err, errBadSegment) {

@@ -11,6 +11,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/pontoon-registry/pontoon/blobs"
@@ -467,4 +468,43 @@ func TestARemovalWaitsIfBothCopiesOfTheLatestSnapshotAreDamaged(t *testing.T) {
 		}
 		f.expectCurrent(0)
 	})
+}
+
+// distantArchive delays each Put, and records the most concurrent calls.
+type distantArchive struct {
+	blobs.Archive
+
+	mu            sync.Mutex
+	running, most int
+}
+
+func (a *distantArchive) addRunning(n int) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.running += n
+	a.most = max(a.most, a.running)
+}
+
+func (a *distantArchive) Put(ctx context.Context, name string, body []byte) error {
+	a.addRunning(1)
+	defer a.addRunning(-1)
+	time.Sleep(100 * time.Millisecond)
+	return a.Archive.Put(ctx, name, body)
+}
+
+func TestOnlySmallFilesAreCopiedWithHighConcurrency(t *testing.T) {
+	for size, want := range map[int]int{smallObject: smallCopyWorkers, smallObject + 1: copyWorkers} {
+		synctest.Test(t, func(t *testing.T) {
+			from, to := mem.New(0).Archive(), &distantArchive{Archive: mem.New(0).Archive()}
+			var err error
+			for i := range copyBatch {
+				err = errors.Join(err, from.Put(t.Context(), fmt.Sprint(objectname.AuditPrefix, i), make([]byte, size)))
+			}
+			all := func(string) bool { return true }
+			err = errors.Join(err, Copier{From: from, To: to}.CopyMissing(t.Context(), objectname.AuditPrefix, all, nil))
+			if err != nil || to.most != want {
+				t.Errorf("files of %d bytes: %d concurrent copies, expected %d; error: %v", size, to.most, want, err)
+			}
+		})
+	}
 }

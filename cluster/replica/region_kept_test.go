@@ -43,6 +43,48 @@ func TestDeletedLayersThatBackupsNeedReachEveryStore(t *testing.T) {
 	})
 }
 
+// REGION-9
+func TestANewStoreAwaitsTheBackups(t *testing.T) {
+	type obstacle func(c *testRegions, kept testLayer) (remove func())
+	for name, obstruct := range map[string]obstacle{
+		"backups and audit files": func(c *testRegions, _ testLayer) func() {
+			c.backupsPending.Store(true)
+			return func() { c.backupsPending.Store(false) }
+		},
+		"a deleted layer": func(c *testRegions, kept testLayer) func() {
+			c.regions["ap"].rejectPuts(kept.Key)
+			return c.regions["ap"].acceptPuts
+		},
+		"an unreachable store": func(c *testRegions, _ testLayer) func() {
+			c.regions["us"].silent.Store(true)
+			time.Sleep(time.Minute)
+			return func() { c.regions["us"].silent.Store(false) }
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withRegions(t, testTransit, "eu1", func(t *testing.T, c *testRegions) {
+				kept, live := c.push(20), c.push(30)
+				c.must(`open_backup {id: "%032x" place: "file"}`, 1)
+				c.release(kept)
+				c.addAll()
+				c.regions["ap"].empty(t)
+				removeObstacle := obstruct(c, kept)
+				c.must(`change_region_store {region: "ap" step: REGION_STORE_STEP_LOSE}`)
+				time.Sleep(time.Minute)
+				c.expectIn("ap", live)
+				if !c.stores().Named("ap").GetAwaitsBackups() || c.stores().Named("us").GetAwaitsBackups() {
+					t.Errorf("only ap must await the backups: %v", c.stores())
+				}
+				removeObstacle()
+				time.Sleep(3 * time.Minute)
+				if c.stores().Named("ap").GetAwaitsBackups() || !c.regions["ap"].has(kept.Layer) {
+					t.Errorf("the fill has not finished: %v", c.stores())
+				}
+			})
+		})
+	}
+}
+
 func TestARemovalWaitsWhileTheLastCopiesOfADeletedLayerDiffer(t *testing.T) {
 	withRegions(t, testTransit, "eu1", func(t *testing.T, c *testRegions) {
 		kept := c.push(20)

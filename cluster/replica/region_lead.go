@@ -166,6 +166,7 @@ func (r *Regions) Lead(ctx context.Context) error {
 	wg.Go(func() { runStep(ctx, "start the refill of lost stores", r.claimLostStores) })
 	r.kept.compared.Store(nil)
 	wg.Go(func() { runStep(ctx, "copy the deleted layers that backups need", r.copyKeptLayers) })
+	wg.Go(func() { runStep(ctx, "confirm the backups of new stores", r.confirmBackups) })
 	check := &removalCheck{Regions: r, withoutCopies: map[uint64]bool{}, reads: map[string]*readProgress{}}
 	wg.Go(func() {
 		runStep(ctx, "remove stores", func(ctx context.Context) error { return r.scan(ctx, check.mayAdvance) })
@@ -191,6 +192,22 @@ func (r *Regions) claimLostStores(ctx context.Context) (failures error) {
 		failures = errors.Join(failures, err)
 	}
 	return failures
+}
+
+// confirmBackups records that the new stores have received the backups, their layers and the audit archive (REGION-9).
+func (r *Regions) confirmBackups(ctx context.Context) error {
+	var rows meta.RegionStores
+	err := r.localView(ctx, func(v *meta.View) error {
+		rows = v.RegionStores()
+		return nil
+	})
+	for _, row := range rows.GetStores() {
+		if row.GetAwaitsBackups() && !r.mayLackBackups(ctx, r.Stores(ctx)) {
+			confirm := r.change(row.GetRegion(), row.GetId(), metav1.RegionStoreStep_REGION_STORE_STEP_CONFIRM_BACKUPS)
+			err = errors.Join(err, r.propose(ctx, confirm))
+		}
+	}
+	return err
 }
 
 // scan proposes steps of the selected stores' scans until none can make progress.
@@ -251,7 +268,7 @@ func (c *removalCheck) mayAdvance(ctx context.Context, row *metav1.RegionStore) 
 		return false, nil
 	}
 	stores := c.Stores(ctx)
-	if err := c.checkSource(ctx, stores, row); err != nil || c.removalMustWait(ctx, stores) {
+	if err := c.checkSource(ctx, stores, row); err != nil || c.mayLackBackups(ctx, stores) {
 		c.listed = time.Time{}
 		return false, err
 	}
@@ -347,9 +364,9 @@ func (r *Regions) checkNoImports(ctx context.Context, region string) error {
 	return storeError(region, err)
 }
 
-// removalMustWait reports whether a draining store may be needed although its layers have other recorded copies (REGION-4). A store
-// that is unusable may be destroyed. Check and the job that copies the backups report the causes.
-func (r *Regions) removalMustWait(ctx context.Context, stores []RegionStore) bool {
+// mayLackBackups reports whether a store that accepts layers may lack backups, their layers or audit records that another store has.
+// A store that is unusable may be destroyed, or have the only copy. Check and the job that copies the backups report the causes.
+func (r *Regions) mayLackBackups(ctx context.Context, stores []RegionStore) bool {
 	isUncertain := func(s RegionStore) bool { return errors.Is(s.Err, errNotProbed) || (s.accepts() && !s.Writable()) }
 	return slices.ContainsFunc(stores, isUncertain) || !r.kept.covers(stores) || r.cfg.BackupsPending(ctx)
 }

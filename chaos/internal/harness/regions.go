@@ -157,7 +157,7 @@ func AddRegions(d *Cluster) {
 	n.WaitFilled()
 }
 
-// WaitFilled waits until every region's store has the layers from before it was added. Later layers may be pending.
+// WaitFilled waits until every region's store has the layers, backups and audit records from before it was added. Later layers may be pending.
 func (n *Node) WaitFilled() {
 	n.T.Helper()
 	n.MustCLI("region", "list", "--wait", "110s")

@@ -25,7 +25,7 @@ func newRegionList(a *app) *cobra.Command {
 		Use: "list", Short: "List the regional stores, and the layers that they lack",
 		Long: "List the store of each region. Its state is one of:\n\n" +
 			"  not added   only configured; see `pontoon region add --help`\n" +
-			"  filling     in use, and receiving the layers from before it was added\n" +
+			"  filling     in use, and receiving the layers, backups and audit records from before it was added\n" +
 			"  filled      in use, and receiving new layers\n" +
 			"  draining    being removed\n" +
 			"  lost        declared lost, and refilled when an empty store replaces it, or after `pontoon region add`\n" +

@@ -27,6 +27,7 @@ const (
 
 	notAdded      = "not added"
 	declaredLost  = "lost"
+	filling       = "filling"
 	draining      = "draining"
 	storeNotAdded = "waits for `pontoon region add`"
 	seeRegions    = "see `pontoon region list`"
@@ -36,7 +37,7 @@ const (
 var storeStates = map[metav1.RegionStoreState]string{
 	metav1.RegionStoreState_REGION_STORE_STATE_UNSPECIFIED: notAdded,
 	metav1.RegionStoreState_REGION_STORE_STATE_NEW:         declaredLost,
-	metav1.RegionStoreState_REGION_STORE_STATE_FILLING:     "filling",
+	metav1.RegionStoreState_REGION_STORE_STATE_FILLING:     filling,
 	metav1.RegionStoreState_REGION_STORE_STATE_FILLED:      "filled",
 	metav1.RegionStoreState_REGION_STORE_STATE_DRAINING:    draining,
 }
@@ -108,6 +109,9 @@ func describeStore(region string, row *metav1.RegionStore, c ConfiguredStore, no
 	out := &adminv1.RegionStore{
 		Region: region, Location: cmp.Or(c.Location, row.GetLocation()), State: storeStates[row.GetState()],
 		PendingLayers: row.GetPending().GetBlobs(), PendingBytes: row.GetPending().GetBytes(),
+	}
+	if row.GetAwaitsBackups() { // Operators rely on a filled store when they replace the next one.
+		out.State = filling
 	}
 	if c.Location == "" {
 		out.Problem = "it is missing from the regions setting of this node"

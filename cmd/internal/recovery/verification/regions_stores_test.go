@@ -126,3 +126,22 @@ func TestTheLossOfARegionDependsOnWhatEveryMemberReaches(t *testing.T) {
 		}
 	}
 }
+
+func TestAStoreIsReportedAsFillingUntilItHasTheBackups(t *testing.T) {
+	f := regionFixture{newFixture(t, meta.NewestVersion), map[string]ConfiguredStore{}}
+	expectState := func(want string) {
+		t.Helper()
+		v := f.ledger.state.View()
+		defer v.Close()
+		r, err := ReadRegions(v, f.stores, time.Now())
+		must(t, err)
+		if got := r.GetStores()[1].GetState(); got != want {
+			t.Errorf("got the state %s, expected %s", got, want)
+		}
+	}
+	f.change("a", "ADD")
+	f.change("b", "ADD", "SCAN")
+	expectState("filling")
+	f.change("b", "CONFIRM_BACKUPS")
+	expectState("filled")
+}

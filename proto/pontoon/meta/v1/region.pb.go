@@ -93,6 +93,8 @@ const (
 	RegionStoreStep_REGION_STORE_STEP_CLAIM RegionStoreStep = 4
 	// The leader continues the scan with one page of blobs.
 	RegionStoreStep_REGION_STORE_STEP_SCAN RegionStoreStep = 5
+	// The leader has made the copies for which awaits_backups was set. Since version 12.
+	RegionStoreStep_REGION_STORE_STEP_CONFIRM_BACKUPS RegionStoreStep = 6
 )
 
 // Enum value maps for RegionStoreStep.
@@ -104,14 +106,16 @@ var (
 		3: "REGION_STORE_STEP_LOSE",
 		4: "REGION_STORE_STEP_CLAIM",
 		5: "REGION_STORE_STEP_SCAN",
+		6: "REGION_STORE_STEP_CONFIRM_BACKUPS",
 	}
 	RegionStoreStep_value = map[string]int32{
-		"REGION_STORE_STEP_UNSPECIFIED": 0,
-		"REGION_STORE_STEP_ADD":         1,
-		"REGION_STORE_STEP_REMOVE":      2,
-		"REGION_STORE_STEP_LOSE":        3,
-		"REGION_STORE_STEP_CLAIM":       4,
-		"REGION_STORE_STEP_SCAN":        5,
+		"REGION_STORE_STEP_UNSPECIFIED":     0,
+		"REGION_STORE_STEP_ADD":             1,
+		"REGION_STORE_STEP_REMOVE":          2,
+		"REGION_STORE_STEP_LOSE":            3,
+		"REGION_STORE_STEP_CLAIM":           4,
+		"REGION_STORE_STEP_SCAN":            5,
+		"REGION_STORE_STEP_CONFIRM_BACKUPS": 6,
 	}
 )
 
@@ -243,7 +247,10 @@ type RegionStore struct {
 	// The random ID in the store's region marker. It is empty if the store was added before command version 12, or by a restore.
 	MarkerId string `protobuf:"bytes,10,opt,name=marker_id,json=markerId,proto3" json:"marker_id,omitempty"`
 	// True if the store is draining and was declared lost, so that its removal does not wait for it. Since version 12.
-	Lost          bool `protobuf:"varint,11,opt,name=lost,proto3" json:"lost,omitempty"`
+	Lost bool `protobuf:"varint,11,opt,name=lost,proto3" json:"lost,omitempty"`
+	// True from the start of a fill until the store has the backups, the deleted layers that they need, and the audit archive.
+	// Since version 12.
+	AwaitsBackups bool `protobuf:"varint,12,opt,name=awaits_backups,json=awaitsBackups,proto3" json:"awaits_backups,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -351,6 +358,13 @@ func (x *RegionStore) GetMarkerId() string {
 func (x *RegionStore) GetLost() bool {
 	if x != nil {
 		return x.Lost
+	}
+	return false
+}
+
+func (x *RegionStore) GetAwaitsBackups() bool {
+	if x != nil {
+		return x.AwaitsBackups
 	}
 	return false
 }
@@ -511,7 +525,7 @@ const file_pontoon_meta_v1_region_proto_rawDesc = "" +
 	"\x04last\x18\x03 \x01(\x04R\x04last\x12\x1d\n" +
 	"\n" +
 	"two_copies\x18\x04 \x01(\bR\ttwoCopies\x124\n" +
-	"\x06former\x18\x05 \x01(\v2\x1c.pontoon.meta.v1.RegionStoreR\x06former\"\x80\x03\n" +
+	"\x06former\x18\x05 \x01(\v2\x1c.pontoon.meta.v1.RegionStoreR\x06former\"\xa7\x03\n" +
 	"\vRegionStore\x12\x16\n" +
 	"\x06region\x18\x01 \x01(\tR\x06region\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\x04R\x02id\x12\x1a\n" +
@@ -524,7 +538,8 @@ const file_pontoon_meta_v1_region_proto_rawDesc = "" +
 	"\abacklog\x18\t \x01(\x03R\abacklog\x12\x1b\n" +
 	"\tmarker_id\x18\n" +
 	" \x01(\tR\bmarkerId\x12\x12\n" +
-	"\x04lost\x18\v \x01(\bR\x04lost\"\xaa\x01\n" +
+	"\x04lost\x18\v \x01(\bR\x04lost\x12%\n" +
+	"\x0eawaits_backups\x18\f \x01(\bR\rawaitsBackups\"\xaa\x01\n" +
 	"\x11ChangeRegionStore\x12\x16\n" +
 	"\x06region\x18\x01 \x01(\tR\x06region\x124\n" +
 	"\x04step\x18\x02 \x01(\x0e2 .pontoon.meta.v1.RegionStoreStepR\x04step\x12\x1a\n" +
@@ -540,14 +555,15 @@ const file_pontoon_meta_v1_region_proto_rawDesc = "" +
 	"\x16REGION_STORE_STATE_NEW\x10\x01\x12\x1e\n" +
 	"\x1aREGION_STORE_STATE_FILLING\x10\x02\x12\x1d\n" +
 	"\x19REGION_STORE_STATE_FILLED\x10\x03\x12\x1f\n" +
-	"\x1bREGION_STORE_STATE_DRAINING\x10\x04*\xc2\x01\n" +
+	"\x1bREGION_STORE_STATE_DRAINING\x10\x04*\xe9\x01\n" +
 	"\x0fRegionStoreStep\x12!\n" +
 	"\x1dREGION_STORE_STEP_UNSPECIFIED\x10\x00\x12\x19\n" +
 	"\x15REGION_STORE_STEP_ADD\x10\x01\x12\x1c\n" +
 	"\x18REGION_STORE_STEP_REMOVE\x10\x02\x12\x1a\n" +
 	"\x16REGION_STORE_STEP_LOSE\x10\x03\x12\x1b\n" +
 	"\x17REGION_STORE_STEP_CLAIM\x10\x04\x12\x1a\n" +
-	"\x16REGION_STORE_STEP_SCAN\x10\x05BBZ@github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1;metav1b\x06proto3"
+	"\x16REGION_STORE_STEP_SCAN\x10\x05\x12%\n" +
+	"!REGION_STORE_STEP_CONFIRM_BACKUPS\x10\x06BBZ@github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1;metav1b\x06proto3"
 
 var (
 	file_pontoon_meta_v1_region_proto_rawDescOnce sync.Once
