@@ -22,16 +22,14 @@ const (
 	maxRewriteTime = 5 * time.Minute
 )
 
-// awaitRemoval reports whether subjects that are missing from set count as removed. It waits for at most rewriteTime.
-func (p *htpasswdFile) awaitRemoval(ctx context.Context, set *userSet, subjects []string) bool {
-	if p.scheduleRemovals(subjects, maxRewriteTime) {
-		return true
-	}
-	if !p.staysUnchanged(ctx, set) {
-		return false
+// awaitRemovals returns those subjects, which are missing from set, that count as removed. It waits for at most rewriteTime.
+func (p *htpasswdFile) awaitRemovals(ctx context.Context, set *userSet, subjects []string) []string {
+	due := p.scheduleRemovals(subjects, maxRewriteTime)
+	if len(due) < len(subjects) && !p.staysUnchanged(ctx, set) {
+		return due
 	}
 	p.scheduleRemovals(subjects, 0)
-	return true
+	return subjects
 }
 
 // staysUnchanged waits for rewriteTime, and reports whether the file is still the same. Comparing the sets is not enough,
@@ -48,8 +46,8 @@ func (p *htpasswdFile) staysUnchanged(ctx context.Context, set *userSet) bool {
 }
 
 // scheduleRemovals makes the missing subjects count as removed after a delay, unless they already have an earlier time.
-// It reports whether any of them counts as removed now.
-func (p *htpasswdFile) scheduleRemovals(subjects []string, delay time.Duration) (isDue bool) {
+// It returns the subjects that count as removed now.
+func (p *htpasswdFile) scheduleRemovals(subjects []string, delay time.Duration) (removed []string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	now, set := time.Now(), p.current.Load()
@@ -63,9 +61,11 @@ func (p *htpasswdFile) scheduleRemovals(subjects []string, delay time.Duration) 
 			due = now.Add(delay)
 		}
 		p.removalTimes[name] = due
-		isDue = isDue || !now.Before(due)
+		if !now.Before(due) {
+			removed = append(removed, subject)
+		}
 	}
-	return isDue
+	return removed
 }
 
 // withholdReusedNames deletes from a new version of the file the names that return with another line after an unrecorded removal.
@@ -77,7 +77,7 @@ func (p *htpasswdFile) withholdReusedNames(users map[string][]byte, names map[st
 			continue
 		}
 		isFormerLine := p.current.Load().former[fingerprint(name, users[name])] == name
-		if isFormerLine || time.Now().Before(due) {
+		if isFormerLine || p.standby || time.Now().Before(due) {
 			delete(p.removalTimes, name)
 			continue
 		}
@@ -88,10 +88,10 @@ func (p *htpasswdFile) withholdReusedNames(users map[string][]byte, names map[st
 	}
 }
 
-// finishRemovals activates the withheld lines, after the removals of the users who are missing from set have been recorded.
-func (p *htpasswdFile) finishRemovals(set *userSet) {
+// finishRemovals activates the withheld lines of the subjects whose removals have been recorded.
+func (p *htpasswdFile) finishRemovals(isRecorded func(subject string) bool) {
 	p.mu.Lock()
-	maps.DeleteFunc(p.removalTimes, func(name string, _ time.Time) bool { return !set.names[name] })
+	maps.DeleteFunc(p.removalTimes, func(name string, _ time.Time) bool { return isRecorded(policy.KindUser + name) })
 	withholds := p.withholds
 	if withholds { // The file must be installed again, although it has not changed.
 		p.seen.sum, p.seen.settled = [sha256.Size]byte{}, false

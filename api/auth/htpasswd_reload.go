@@ -36,6 +36,8 @@ type htpasswdFile struct {
 	ttl      time.Duration
 	// allowEmpty is Config.AllowEmptyFile.
 	allowEmpty bool
+	// standby is Config.Standby. Such a node records no removals, so it withholds no lines.
+	standby bool
 	// matches compares a password with a hash. Tests wrap it to measure the work of a login.
 	matches func(passwords.Hash, string) bool
 
@@ -81,7 +83,8 @@ func openHtpasswd(c Config) (*htpasswdFile, error) {
 	p := &htpasswdFile{
 		path: c.Path, log: c.Log, queue: newVerifyQueue(runtime.GOMAXPROCS(0), c.Wait), throttle: newThrottle(),
 		ttl: c.Remember, start: time.Now(), changed: make(chan struct{}, 1), matches: passwords.Hash.Matches,
-		quick: newQuickQueue(runtime.GOMAXPROCS(0), c.Wait), allowEmpty: c.AllowEmptyFile, removalTimes: map[string]time.Time{},
+		quick: newQuickQueue(runtime.GOMAXPROCS(0), c.Wait), allowEmpty: c.AllowEmptyFile, standby: c.Standby,
+		removalTimes: map[string]time.Time{},
 	}
 	_, _ = rand.Read(p.key[:]) // crypto/rand never fails
 	if c.Path == "" {

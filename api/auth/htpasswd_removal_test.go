@@ -150,28 +150,41 @@ func TestConfirmationDoesNotRestoreTheLineOfADeletedUser(t *testing.T) {
 	})
 }
 
+// keepRewriting changes the file every second for longer than maxRewriteTime. dan is missing for a part of every half minute.
+func (d *testNode) keepRewriting() {
+	for second := range (maxRewriteTime + 6*flushInterval) / time.Second {
+		lines := entry(d.t, "ben", "ben") // with a new salt
+		if second%30 >= 18 {
+			lines += entry(d.t, "dan", "dan")
+		}
+		rewrite(d.t, d.cfg.Path, lines)
+		time.Sleep(time.Second)
+		synctest.Wait() // The node must not read the file while rewrite has truncated it.
+	}
+}
+
 // AUTH-6
 func TestRemovalIsRecordedWhileTheFileKeepsChanging(t *testing.T) {
-	for _, node := range []string{"running", "starting"} {
+	for _, node := range []string{"running", "starting", "new"} {
 		t.Run(node, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				l := newLedger(t)
 				l.do(roleOfAnn)
-				leaver := as("ann", l.issue("user:ann", ""))
-				d := l.restart(t, "n1", entry(t, "ann", "ann"))
+				leaver, present := as("ann", l.issue("user:ann", "")), as("dan", l.issue("user:dan", ""))
+				d := l.restart(t, "n1", entry(t, "ann", "ann")+entry(t, "dan", "dan"))
 				rewrite(t, d.cfg.Path, entry(t, "ben", "ben"))
-				if node == "starting" {
+				switch node {
+				case "starting":
 					d = l.newNodeWithFile(t, "n1", d.cfg.Path)
+				case "new":
+					d = l.newNodeWithFile(t, "n2", d.cfg.Path)
 				}
-				d.run()
-				for range (maxRewriteTime + 2*flushInterval) / time.Second {
-					rewrite(t, d.cfg.Path, entry(t, "ben", "ben")) // with a new salt
-					time.Sleep(time.Second)
-					synctest.Wait() // The node must not read the file while rewrite has truncated it.
-				}
-				d = l.restart(t, "n1", entry(t, "ann", "namesake"))
+				l.do("put_node {node {id: '" + d.cfg.NodeID + "'}}")
+				d.run().keepRewriting()
+				d = l.restart(t, d.cfg.NodeID, entry(t, "ann", "namesake")+entry(t, "dan", "dan"))
 				d.wantPull(leaver, "suspended")
 				d.wantPull(as("ann", "namesake"), "former user")
+				d.wantPull(present, "yes")
 			})
 		})
 	}
@@ -202,14 +215,26 @@ func (l unreachableLedger) View(ctx context.Context, read meta.Read, fn func(*me
 
 // AUTH-6
 func TestNameThatIsReusedWithoutAQuorumGetsNoRolesOrTokens(t *testing.T) {
-	for name, failsReads := range map[string]bool{"stale reads": false, "no reads": true} {
+	for name, c := range map[string]struct{ failsReads, restarts, isVersion11 bool }{
+		"stale reads": {},
+		"no reads":    {failsReads: true},
+		"restart":     {failsReads: true, restarts: true},
+		"version 11":  {failsReads: true, isVersion11: true},
+	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				l, down := newLedger(t), &atomic.Bool{}
+				if c.isVersion11 {
+					l = newLedgerAtVersion11(t)
+				}
 				l.do(roleOfAnn)
+				l.issue("user:dan", "")
 				leaver, dan := as("ann", l.issue("user:ann", "")), entry(t, "dan", "dan")
 				d := l.restart(t, "n1", entry(t, "ann", "ann")+dan)
-				d.cfg.Ledger = unreachableLedger{l, down, failsReads}
+				if c.restarts {
+					d = l.newNodeWithFile(t, "n1", file(t, dan))
+				}
+				d.cfg.Ledger = unreachableLedger{l, down, c.failsReads}
 				down.Store(true)
 				d.run().setFile("")
 				d.setFile(entry(t, "ann", "namesake") + dan + entry(t, "eve", "eve"))
@@ -219,6 +244,9 @@ func TestNameThatIsReusedWithoutAQuorumGetsNoRolesOrTokens(t *testing.T) {
 				down.Store(false)
 				time.Sleep(2 * flushInterval)
 				d.wantPull(leaver, "suspended")
+				if c.isVersion11 {
+					l.do("raise_version {version: 12}")
+				}
 				d.wantPull(as("ann", "namesake"), "former user")
 				l.do(confirmAnn)
 				d.wantPull(as("ann", "namesake"), "yes")

@@ -204,9 +204,16 @@ func (r removals) missingSubjects() []string {
 	return subjects
 }
 
-func (a *Authenticator) findRemovals(ctx context.Context, set *userSet) (removals, error) {
+// keepMissing deletes the missing users who do not match.
+func (r *removals) keepMissing(matches func(subject string) bool) {
+	maps.DeleteFunc(r.users, func(subject, _ string) bool { return !matches(subject) })
+	r.missingRows = slices.DeleteFunc(r.missingRows, func(row *metav1.RevokeSecret) bool { return !matches(row.GetSubject()) })
+	r.markers = slices.DeleteFunc(r.markers, func(marker *metav1.NotePassword) bool { return !matches(marker.GetSubject()) })
+}
+
+func (a *Authenticator) findRemovals(ctx context.Context, set *userSet, read meta.Read) (removals, error) {
 	var found removals
-	err := a.cfg.Ledger.View(ctx, meta.Read{}, func(v *meta.View) error {
+	err := a.cfg.Ledger.View(ctx, read, func(v *meta.View) error {
 		_ = v.Access().EachSecret("", func(s meta.SecretItem) bool {
 			if !s.Password() {
 				return true
@@ -243,39 +250,46 @@ func (a *Authenticator) revokeLines(ctx context.Context) error {
 	if set.revoked.Load() {
 		return nil
 	}
-	found, err := a.findRemovals(ctx, set)
+	found, err := a.findRemovals(ctx, set, meta.Read{})
 	if err == nil {
 		err = a.revokeRows(ctx, found.changedRows)
+	} else { // A removal must take effect on this node without a quorum too. Health checks report an unreadable state.
+		found, _ = a.findRemovals(ctx, set, meta.Read{Local: true})
 	}
 	missing := found.missingSubjects()
-	if err != nil && !a.cfg.Standby { // Without the metadata, the earlier versions of the file show who is missing.
-		missing = append(missing, set.missingSubjects()...)
-	}
-	if len(missing) > 0 && !a.users.awaitRemoval(ctx, set, missing) {
-		return err // the next version of the file inherits the former lines
-	}
-	if err == nil && len(missing) > 0 {
-		err = a.recordMissingUsers(ctx, set)
-	}
+	removed := a.users.awaitRemovals(ctx, set, missing)
 	if err != nil {
 		return err
+	}
+	isComplete := len(removed) == len(missing)
+	isRemoved := func(subject string) bool {
+		return (isComplete && !set.hasSubject(subject)) || slices.Contains(removed, subject)
+	}
+	if len(removed) > 0 {
+		if err := a.recordMissingUsers(ctx, set, isRemoved); err != nil {
+			return err
+		}
+	}
+	defer a.users.finishRemovals(isRemoved) // last, because it may install the next version of the file
+	if !isComplete {
+		return nil // the next version of the file inherits the former lines
 	}
 	if len(found.replaced) > 0 {
 		a.cfg.Log.Warn("htpasswd: changed lines count as password changes, and keep their roles and tokens: for another person, "+
 			"remove the line, run `pontoon user delete NAME --remove-roles`, and add it again", "users", strings.Join(found.replaced, ", "))
 	}
 	set.revoked.Store(true)
-	a.users.finishRemovals(set)
 	return nil
 }
 
-// recordMissingUsers records the removal of the users who are not in set. It revokes their rows last, because before version 12
-// a row may be the only record of a user.
-func (a *Authenticator) recordMissingUsers(ctx context.Context, set *userSet) error {
-	found, err := a.findRemovals(ctx, set) // an upgrade may have been finalized since the caller's search
+// recordMissingUsers records the removal of the users who are not in set and count as removed. It revokes their rows last, because
+// before version 12 a row may be the only record of a user.
+func (a *Authenticator) recordMissingUsers(ctx context.Context, set *userSet, isRemoved func(subject string) bool) error {
+	found, err := a.findRemovals(ctx, set, meta.Read{}) // an upgrade may have been finalized since the caller's search
 	if err != nil {
 		return err
 	}
+	found.keepMissing(isRemoved)
 	for _, marker := range found.markers {
 		health.Progress(ctx)
 		if err := a.propose(ctx, &metav1.Command{Kind: &metav1.Command_NotePassword{NotePassword: marker}}); err != nil {
@@ -304,16 +318,6 @@ func (u *userSet) lineOf(subject string) string {
 
 func (u *userSet) hasSubject(subject string) bool {
 	return u.names[strings.TrimPrefix(subject, policy.KindUser)]
-}
-
-// missingSubjects returns the users of the former lines who are not in this version.
-func (u *userSet) missingSubjects() (subjects []string) {
-	for _, name := range u.former {
-		if !u.names[name] {
-			subjects = append(subjects, policy.KindUser+name)
-		}
-	}
-	return subjects
 }
 
 // leaverCheck schedules recordLeavers.
@@ -349,7 +353,8 @@ func (a *Authenticator) recordLeavers(ctx context.Context, check *leaverCheck) e
 	}
 	file := a.users.snapshot()
 	maps.DeleteFunc(lines, func(subject, _ string) bool { return file.hasSubject(subject) })
-	if len(lines) > 0 && !a.users.staysUnchanged(ctx, file) {
+	mayBeRewrite := time.Since(check.due) < maxRewriteTime
+	if len(lines) > 0 && mayBeRewrite && !a.users.staysUnchanged(ctx, file) {
 		return nil // the next call checks again
 	}
 	err = a.noteLines(ctx, lines, true)
