@@ -99,7 +99,8 @@ func (s regionState) mayBeIntact(region string) bool {
 func (s regionState) needsVerification(region string) bool {
 	others := 0
 	for _, store := range s.report.GetStores() {
-		isFilled := s.rows.Named(store.GetRegion()).GetState() == metav1.RegionStoreState_REGION_STORE_STATE_FILLED
+		row := s.rows.Named(store.GetRegion())
+		isFilled := row.GetState() == metav1.RegionStoreState_REGION_STORE_STATE_FILLED && !row.GetAwaitsBackups()
 		if store.GetRegion() != region && isFilled && store.GetProblem() == "" {
 			others++
 		}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/pontoon-registry/pontoon/blobs"
 	"github.com/pontoon-registry/pontoon/blobs/crypt"
+	"github.com/pontoon-registry/pontoon/cluster/internal/objectname"
 	"github.com/pontoon-registry/pontoon/meta"
 	"github.com/pontoon-registry/pontoon/meta/health"
 )
@@ -21,8 +22,8 @@ import (
 const (
 	// copyWorkers is the number of objects that are copied concurrently. Each is held in memory twice.
 	copyWorkers = 4
-	// smallCopyWorkers replaces copyWorkers for objects of at most smallObject bytes. An audit archive has thousands of them, and
-	// the round trips to another region limit their rate.
+	// smallCopyWorkers replaces copyWorkers for audit files of at most smallObject bytes. There are thousands of them, and the round
+	// trips to another region limit their rate. Log segments are excluded, because their verification expands them.
 	smallCopyWorkers, smallObject = 32, 256 << 10
 	// copyBatch is the number of objects that CopyMissing collects, and of log segments after which CopyNewest returns.
 	copyBatch = 64
@@ -239,7 +240,10 @@ func (c Copier) CopyMissing(ctx context.Context, prefix string, match func(name 
 
 func (c Copier) copyObjects(ctx context.Context, objects []blobs.Object) error {
 	workers := smallCopyWorkers
-	if slices.ContainsFunc(objects, func(o blobs.Object) bool { return o.Size > smallObject }) {
+	needsMemory := func(o blobs.Object) bool {
+		return o.Size > smallObject || !strings.HasPrefix(o.Key, objectname.AuditPrefix)
+	}
+	if slices.ContainsFunc(objects, needsMemory) {
 		workers = copyWorkers
 	}
 	group, ctx := errgroup.WithContext(ctx)

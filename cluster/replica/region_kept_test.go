@@ -85,6 +85,28 @@ func TestANewStoreAwaitsTheBackups(t *testing.T) {
 	}
 }
 
+// REGION-9
+func TestANewStoreAwaitsALayerThatIsDeletedDuringItsFill(t *testing.T) {
+	withRegions(t, testTransit, "eu1", func(t *testing.T, c *testRegions) {
+		kept, live, ap := c.push(20), c.push(30), c.regions["ap"]
+		c.must(`open_backup {id: "%032x" place: "file"}`, 1)
+		ap.rejectPuts(kept.Key)
+		c.addAll()
+		time.Sleep(time.Minute)
+		c.expectIn("ap", live)
+		c.release(kept)
+		time.Sleep(time.Minute)
+		if !c.stores().Named("ap").GetAwaitsBackups() {
+			t.Errorf("the store is complete without a layer of the backup: %v", c.stores())
+		}
+		ap.acceptPuts()
+		time.Sleep(3 * time.Minute)
+		if c.stores().Named("ap").GetAwaitsBackups() || !ap.has(kept.Layer) {
+			t.Errorf("the fill has not finished: %v", c.stores())
+		}
+	})
+}
+
 func TestARemovalWaitsWhileTheLastCopiesOfADeletedLayerDiffer(t *testing.T) {
 	withRegions(t, testTransit, "eu1", func(t *testing.T, c *testRegions) {
 		kept := c.push(20)

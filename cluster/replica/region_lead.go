@@ -202,7 +202,9 @@ func (r *Regions) confirmBackups(ctx context.Context) error {
 		return nil
 	})
 	for _, row := range rows.GetStores() {
-		if row.GetAwaitsBackups() && !r.mayLackBackups(ctx, r.Stores(ctx)) {
+		// A layer that is deleted during the fill leaves the queue. The end of the fill starts the comparison that finds it.
+		isFilled := row.GetState() == metav1.RegionStoreState_REGION_STORE_STATE_FILLED
+		if row.GetAwaitsBackups() && isFilled && !r.mayLackBackups(ctx, r.Stores(ctx)) {
 			confirm := r.change(row.GetRegion(), row.GetId(), metav1.RegionStoreStep_REGION_STORE_STEP_CONFIRM_BACKUPS)
 			err = errors.Join(err, r.propose(ctx, confirm))
 		}

@@ -59,6 +59,8 @@ type Regions struct {
 	Problems []error
 	// writable is the number of usable stores that accept layers.
 	writable int
+	// withBackups is the number of those that do not await backups.
+	withBackups int
 }
 
 // ReadRegions returns the report for a view and the stores by region. Its cost does not depend on the number of layers.
@@ -161,6 +163,7 @@ func (r *Regions) checkRule() {
 func (r *Regions) countSingleCopies(v *meta.View, usable []*metav1.RegionStore) error {
 	queues := slices.DeleteFunc(slices.Clone(usable), func(s *metav1.RegionStore) bool { return !meta.Accepts(s) })
 	r.writable = len(queues)
+	r.withBackups = len(slices.DeleteFunc(slices.Clone(queues), (*metav1.RegionStore).GetAwaitsBackups))
 	queues = slices.DeleteFunc(queues, (*metav1.RegionStore).GetScanning)
 	slices.SortFunc(queues, func(a, b *metav1.RegionStore) int {
 		return cmp.Compare(a.GetPending().GetBlobs(), b.GetPending().GetBlobs())
@@ -206,6 +209,8 @@ func (r Regions) storeLoss() *adminv1.Loss {
 		l.Detail, l.Advice = "layers that were imported in place have one copy", "see `pontoon import migrate --help`"
 	case r.writable <= safeCopies:
 		l.Detail = "every layer has two copies, but pushes would stop, because only two stores are usable"
+	case r.withBackups < safeCopies:
+		l.Detail = "backups and audit records may have no second copy, because two stores are being filled"
 	default:
 		l.Survivable, l.AtRisk = true, durationpb.New(0)
 		l.Detail, l.Advice = "the other regions have every layer", ""

@@ -73,6 +73,8 @@ func TestLossOfARegionIncludesItsLayers(t *testing.T) {
 
 	f.change("c", "ADD", "SCAN")
 	f.copyAll("c")
+	f.check("audit records may have no second copy", 0, "")
+	f.change("c", "CONFIRM_BACKUPS")
 	f.check("continue", 0, "")
 	f.check("continue", time.Hour, "region b is more than 15 minutes behind, and lacks 1 layer")
 
@@ -95,12 +97,13 @@ func TestLossOfARegionIncludesItsLayers(t *testing.T) {
 	f.check("no second copy of 1 layer", 0, "region b is not being filled")
 	f.stores["b"] = ConfiguredStore{Location: "b"}
 	f.copyAll("b")
+	f.change("b", "CONFIRM_BACKUPS")
 	f.check("continue", 0, "")
 }
 
 func TestTheLossOfARegionDependsOnWhatEveryMemberReaches(t *testing.T) {
 	for _, fault := range []string{"", "link", "store"} {
-		regions := Regions{ListRegionsResponse: &adminv1.ListRegionsResponse{TwoCopies: true}, writable: 3}
+		regions := Regions{ListRegionsResponse: &adminv1.ListRegionsResponse{TwoCopies: true}, writable: 3, withBackups: 3}
 		p := &adminv1.Protection{Losses: []*adminv1.Loss{{Kind: lossOfDisks}, {Kind: lossOfBucket, Survivable: true}}}
 		s := &adminv1.GetStatusResponse{Cluster: &adminv1.ClusterStatus{FailureTolerance: 1}, Protection: p}
 		s.Regions = regions.ListRegionsResponse
