@@ -4,14 +4,15 @@ import (
 	"context"
 	"crypto/sha256"
 	"maps"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/pontoon-registry/pontoon/meta/policy"
 )
 
-// A name can be missing from the file because its user was removed, or because a tool is rewriting the file. This file decides between
-// the two, and keeps a removal in effect until the metadata has recorded it (AUTH-6).
+// A name can be missing from the htpasswd file because its user was removed, or because a tool is rewriting the file. The functions
+// below distinguish the two, and keep a removal in effect until the metadata has recorded it (AUTH-6).
 
 const (
 	// rewriteTime is how long a changed file must stay the same before its missing users count as removed, because tools write a file
@@ -22,14 +23,23 @@ const (
 	maxRewriteTime = 5 * time.Minute
 )
 
-// awaitRemovals returns those subjects, which are missing from set, that count as removed. It waits for at most rewriteTime.
-func (p *htpasswdFile) awaitRemovals(ctx context.Context, set *userSet, subjects []string) []string {
-	due := p.scheduleRemovals(subjects, maxRewriteTime)
-	if len(due) < len(subjects) && !p.staysUnchanged(ctx, set) {
+// pendingRemoval describes a missing user whose removal is not recorded yet.
+type pendingRemoval struct {
+	// line ends with the fingerprint of the user's last line, if that is known.
+	line string
+	// due is the time from which the user counts as removed.
+	due time.Time
+}
+
+// awaitRemovals returns the subjects that count as removed. missing has the last lines of the subjects that are not in set.
+// It waits for at most rewriteTime.
+func (p *htpasswdFile) awaitRemovals(ctx context.Context, set *userSet, missing map[string]string) []string {
+	due := p.scheduleRemovals(missing, maxRewriteTime)
+	if len(due) < len(missing) && !p.staysUnchanged(ctx, set) {
 		return due
 	}
-	p.scheduleRemovals(subjects, 0)
-	return subjects
+	p.scheduleRemovals(missing, 0)
+	return slices.Collect(maps.Keys(missing))
 }
 
 // staysUnchanged waits for rewriteTime, and reports whether the file is still the same. Comparing the sets is not enough,
@@ -47,57 +57,57 @@ func (p *htpasswdFile) staysUnchanged(ctx context.Context, set *userSet) bool {
 
 // scheduleRemovals makes the missing subjects count as removed after a delay, unless they already have an earlier time.
 // It returns the subjects that count as removed now.
-func (p *htpasswdFile) scheduleRemovals(subjects []string, delay time.Duration) (removed []string) {
+func (p *htpasswdFile) scheduleRemovals(missing map[string]string, delay time.Duration) (removed []string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	now, set := time.Now(), p.current.Load()
-	for _, subject := range subjects {
+	for subject, line := range missing {
 		if set.hasSubject(subject) {
 			continue
 		}
-		name := strings.TrimPrefix(subject, policy.KindUser)
-		due, isScheduled := p.removalTimes[name]
-		if !isScheduled || due.After(now.Add(delay)) {
-			due = now.Add(delay)
+		removal, isScheduled := p.pendingRemovals[subject]
+		if !isScheduled || removal.due.After(now.Add(delay)) {
+			removal = pendingRemoval{line: line, due: now.Add(delay)}
 		}
-		p.removalTimes[name] = due
-		if !now.Before(due) {
+		p.pendingRemovals[subject] = removal
+		if !now.Before(removal.due) {
 			removed = append(removed, subject)
 		}
 	}
 	return removed
 }
 
-// withholdReusedNames deletes from a new version of the file the names that return with another line after an unrecorded removal.
+// ignoreReusedNames deletes from a new version of the file the names that return with another line after an unrecorded removal.
 // Such a line would otherwise count as a password change, and get the former user's roles and tokens. The caller holds mu.
-func (p *htpasswdFile) withholdReusedNames(users map[string][]byte, names map[string]bool) {
-	p.withholds = false
-	for name, due := range p.removalTimes {
+func (p *htpasswdFile) ignoreReusedNames(users map[string][]byte, names map[string]bool) {
+	p.ignoresLines = false
+	for subject, removal := range p.pendingRemovals {
+		name := strings.TrimPrefix(subject, policy.KindUser)
 		if !names[name] {
 			continue
 		}
-		isFormerLine := p.current.Load().former[fingerprint(name, users[name])] == name
-		if isFormerLine || p.standby || time.Now().Before(due) {
-			delete(p.removalTimes, name)
+		isSameLine := strings.HasSuffix(removal.line, fingerprint(name, users[name]))
+		if isSameLine || p.standby || time.Now().Before(removal.due) {
+			delete(p.pendingRemovals, subject)
 			continue
 		}
 		delete(users, name)
 		delete(names, name)
-		p.withholds = true
+		p.ignoresLines = true
 		p.log.Warn("htpasswd: a new line is ignored until the cluster has recorded the removal of its name", "path", p.path, "user", name)
 	}
 }
 
-// finishRemovals activates the withheld lines of the subjects whose removals have been recorded.
+// finishRemovals activates the ignored lines of the subjects whose removals have been recorded.
 func (p *htpasswdFile) finishRemovals(isRecorded func(subject string) bool) {
 	p.mu.Lock()
-	maps.DeleteFunc(p.removalTimes, func(name string, _ time.Time) bool { return isRecorded(policy.KindUser + name) })
-	withholds := p.withholds
-	if withholds { // The file must be installed again, although it has not changed.
+	maps.DeleteFunc(p.pendingRemovals, func(subject string, _ pendingRemoval) bool { return isRecorded(subject) })
+	mustReload := p.ignoresLines
+	if mustReload { // The file must be installed again, although it has not changed.
 		p.seen.sum, p.seen.settled = [sha256.Size]byte{}, false
 	}
 	p.mu.Unlock()
-	if withholds {
+	if mustReload {
 		p.reloadIfChanged()
 	}
 }

@@ -36,7 +36,7 @@ type htpasswdFile struct {
 	ttl      time.Duration
 	// allowEmpty is Config.AllowEmptyFile.
 	allowEmpty bool
-	// standby is Config.Standby. Such a node records no removals, so it withholds no lines.
+	// standby is Config.Standby. Such a node records no removals, so it ignores no lines.
 	standby bool
 	// matches compares a password with a hash. Tests wrap it to measure the work of a login.
 	matches func(passwords.Hash, string) bool
@@ -52,10 +52,10 @@ type htpasswdFile struct {
 
 	mu   sync.Mutex // guards the fields below, and serializes reloads
 	seen fileState
-	// removalTimes has the missing names whose removal is not recorded yet, and the time from which each counts as removed.
-	removalTimes map[string]time.Time
-	// withholds is true if current lacks a line of the file, because of removalTimes.
-	withholds bool
+	// pendingRemovals is keyed by subject.
+	pendingRemovals map[string]pendingRemoval
+	// ignoresLines is true if current lacks a line of the file, because of pendingRemovals.
+	ignoresLines bool
 }
 
 // fileState describes the file as it was last read.
@@ -84,7 +84,7 @@ func openHtpasswd(c Config) (*htpasswdFile, error) {
 		path: c.Path, log: c.Log, queue: newVerifyQueue(runtime.GOMAXPROCS(0), c.Wait), throttle: newThrottle(),
 		ttl: c.Remember, start: time.Now(), changed: make(chan struct{}, 1), matches: passwords.Hash.Matches,
 		quick: newQuickQueue(runtime.GOMAXPROCS(0), c.Wait), allowEmpty: c.AllowEmptyFile, standby: c.Standby,
-		removalTimes: map[string]time.Time{},
+		pendingRemovals: map[string]pendingRemoval{},
 	}
 	_, _ = rand.Read(p.key[:]) // crypto/rand never fails
 	if c.Path == "" {
@@ -102,7 +102,7 @@ func openHtpasswd(c Config) (*htpasswdFile, error) {
 
 // install activates a file's users and logs its invalid lines.
 func (p *htpasswdFile) install(users map[string][]byte, seen fileState) {
-	p.withholdReusedNames(users, seen.names)
+	p.ignoreReusedNames(users, seen.names)
 	set := newUserSet(users, p.ttl, p.current.Load())
 	set.names = seen.names
 	p.current.Store(set)

@@ -150,12 +150,14 @@ func TestConfirmationDoesNotRestoreTheLineOfADeletedUser(t *testing.T) {
 	})
 }
 
-// keepRewriting changes the file every second for longer than maxRewriteTime. dan is missing for a part of every half minute.
+// keepRewriting changes the file every second for longer than maxRewriteTime. In every half minute, dan is missing first, and then eve.
 func (d *testNode) keepRewriting() {
 	for second := range (maxRewriteTime + 6*flushInterval) / time.Second {
 		lines := entry(d.t, "ben", "ben") // with a new salt
 		if second%30 >= 18 {
 			lines += entry(d.t, "dan", "dan")
+		} else {
+			lines += entry(d.t, "eve", "eve")
 		}
 		rewrite(d.t, d.cfg.Path, lines)
 		time.Sleep(time.Second)
@@ -171,7 +173,7 @@ func TestRemovalIsRecordedWhileTheFileKeepsChanging(t *testing.T) {
 				l := newLedger(t)
 				l.do(roleOfAnn)
 				leaver, present := as("ann", l.issue("user:ann", "")), as("dan", l.issue("user:dan", ""))
-				d := l.restart(t, "n1", entry(t, "ann", "ann")+entry(t, "dan", "dan"))
+				d := l.restart(t, "n1", entry(t, "ann", "ann")+entry(t, "dan", "dan")+entry(t, "eve", "eve"))
 				rewrite(t, d.cfg.Path, entry(t, "ben", "ben"))
 				switch node {
 				case "starting":
@@ -181,7 +183,7 @@ func TestRemovalIsRecordedWhileTheFileKeepsChanging(t *testing.T) {
 				}
 				l.do("put_node {node {id: '" + d.cfg.NodeID + "'}}")
 				d.run().keepRewriting()
-				d = l.restart(t, d.cfg.NodeID, entry(t, "ann", "namesake")+entry(t, "dan", "dan"))
+				d = l.restart(t, d.cfg.NodeID, entry(t, "ann", "namesake")+entry(t, "dan", "dan")+entry(t, "eve", "eve"))
 				d.wantPull(leaver, "suspended")
 				d.wantPull(as("ann", "namesake"), "former user")
 				d.wantPull(present, "yes")
@@ -231,8 +233,8 @@ func TestNameThatIsReusedWithoutAQuorumGetsNoRolesOrTokens(t *testing.T) {
 				l.issue("user:dan", "")
 				leaver, dan := as("ann", l.issue("user:ann", "")), entry(t, "dan", "dan")
 				d := l.restart(t, "n1", entry(t, "ann", "ann")+dan)
-				if c.restarts {
-					d = l.newNodeWithFile(t, "n1", file(t, dan))
+				if c.restarts { // Only the metadata has the former lines.
+					d = l.newNodeWithFile(t, "n1", file(t, entry(t, "ben", "ben")))
 				}
 				d.cfg.Ledger = unreachableLedger{l, down, c.failsReads}
 				down.Store(true)

@@ -192,16 +192,17 @@ type removals struct {
 	replaced    []string
 }
 
-// missingSubjects returns the users whose removal must be recorded. A subject can be repeated.
-func (r removals) missingSubjects() []string {
-	subjects := slices.Collect(maps.Keys(r.users))
-	for _, row := range r.missingRows {
-		subjects = append(subjects, row.GetSubject())
-	}
+// missingLines returns the last lines of the users whose removal must be recorded, by subject. The ID of a marker ends with its line.
+func (r removals) missingLines() map[string]string {
+	lines := map[string]string{}
 	for _, marker := range r.markers {
-		subjects = append(subjects, marker.GetSubject())
+		lines[marker.GetSubject()] = marker.GetId()
 	}
-	return subjects
+	for _, row := range r.missingRows {
+		lines[row.GetSubject()] = row.GetId()
+	}
+	maps.Copy(lines, r.users)
+	return lines
 }
 
 // keepMissing deletes the missing users who do not match.
@@ -256,7 +257,7 @@ func (a *Authenticator) revokeLines(ctx context.Context) error {
 	} else { // A removal must take effect on this node without a quorum too. Health checks report an unreadable state.
 		found, _ = a.findRemovals(ctx, set, meta.Read{Local: true})
 	}
-	missing := found.missingSubjects()
+	missing := found.missingLines()
 	removed := a.users.awaitRemovals(ctx, set, missing)
 	if err != nil {
 		return err
@@ -324,8 +325,10 @@ func (u *userSet) hasSubject(subject string) bool {
 type leaverCheck struct {
 	members []string
 	// due is the time by which the members have recorded their lines. It is zero until the cluster has version 12.
-	due  time.Time
-	done bool
+	due time.Time
+	// missingSince is when the check first found users who are not in the file.
+	missingSince time.Time
+	done         bool
 }
 
 // recordLeavers records the removal of the users whose lines no member has recorded, because they left before version 12 or the
@@ -353,7 +356,8 @@ func (a *Authenticator) recordLeavers(ctx context.Context, check *leaverCheck) e
 	}
 	file := a.users.snapshot()
 	maps.DeleteFunc(lines, func(subject, _ string) bool { return file.hasSubject(subject) })
-	mayBeRewrite := time.Since(check.due) < maxRewriteTime
+	check.missingSince = cmp.Or(check.missingSince, time.Now())
+	mayBeRewrite := time.Since(check.missingSince) < maxRewriteTime
 	if len(lines) > 0 && mayBeRewrite && !a.users.staysUnchanged(ctx, file) {
 		return nil // the next call checks again
 	}
