@@ -157,10 +157,16 @@ func AddRegions(d *Cluster) {
 	n.WaitFilled()
 }
 
+// fillTimeout limits a fill. After half an hour of chaos, that includes more than 4,000 audit files.
+const fillTimeout = 6 * time.Minute
+
 // WaitFilled waits until every region's store has the layers, backups and audit records from before it was added. Later layers may be pending.
 func (n *Node) WaitFilled() {
 	n.T.Helper()
-	n.MustCLI("region", "list", "--wait", "110s")
+	Eventually(n.T, fillTimeout, "the stores to be filled", func() error {
+		_, err := n.CLI("region", "list", "--wait", "110s") // CLI has a limit of two minutes.
+		return err
+	})
 }
 
 // pendingCell matches a nonempty PENDING cell of `pontoon region list`.
