@@ -162,7 +162,7 @@ func (c *checker) checkOptions(results []comparison) error {
 		}
 		total += accepted
 		switch {
-		case excused && difference != "":
+		case excused && (difference != "" || accepted == 0):
 		case difference != "":
 			c.fail("%s changes the outcome. Make Apply ignore it at this version, or add it to %s.\n  %s", o, excusesFile, difference)
 		case accepted == 0:
