@@ -58,10 +58,12 @@ func (g Guard) SetTagFrom(from, tag string, d Digest) error {
 		return cmp.Or(g.check(policy.Sign, tag, nil, ""), fromPolicyError(g.rights, g.rights.Unprotected(g.repository, tag, policy.Sign)))
 	case row != nil:
 		return g.check(policy.Move, tag, nil, "it is "+Digest(row.GetDigest()).String())
-	case r.read(tombstoneKey(g.repository, tag), tombstone) &&
-		(Digest(tombstone.GetDigest()) != d || tombstone.GetMediaType() != r.manifest(from, d).GetMediaType()):
-		return g.check(policy.Move, tag, nil, fmt.Sprintf("it was %s until it was deleted", Digest(tombstone.GetDigest())))
-	case !isList && g.checkInherited(tag, &metav1.Tombstone{Digest: d.Bytes(), MediaType: r.manifest(from, d).GetMediaType()}) != nil:
+	}
+	next := &metav1.Tombstone{Digest: d.Bytes(), MediaType: r.manifest(from, d).GetMediaType()}
+	switch {
+	case r.read(tombstoneKey(g.repository, tag), tombstone) && !sameContent(tombstone, next):
+		return g.checkMove(tag, next, fmt.Sprintf("it was %s until it was deleted", Digest(tombstone.GetDigest())))
+	case !isList && g.checkInherited(tag, next) != nil:
 		return g.check(policy.Move, tag, nil, "it had other content under that former name")
 	case SubjectOfTag(tag) != "":
 		return g.check(policy.Sign, tag, nil, "")
@@ -146,22 +148,40 @@ const maxWalk = 10_000
 // check checks an action on tag, if it is not empty, and on all tags that depend on one of the manifests. Referrers and
 // fallback tags are checked against the tags of their subject. reason is appended to the error.
 func (g Guard) check(act policy.Act, tag string, manifests []Digest, reason string) error {
-	if g.unrestricted(act) {
+	w := guardWalk{Guard: g, act: act, manifests: manifests, reason: reason}
+	return w.run(tag, nil)
+}
+
+// checkMove checks giving a tag the content next, which a protection from a former name allows if the tag had that content there.
+func (g Guard) checkMove(tag string, next *metav1.Tombstone, reason string) error {
+	if g.access.system.GetVersion() < version12 {
+		next = nil
+	}
+	w := guardWalk{Guard: g, act: policy.Move, reason: reason}
+	return w.run(tag, next)
+}
+
+// guardWalk holds the state of one check.
+type guardWalk struct {
+	Guard
+	act policy.Act
+	// manifests are those found so far. tags counts the checked tags, excluding fallback tags.
+	manifests []Digest
+	tags      int
+	reason    string
+}
+
+// run implements Guard.check. next is the new content of tag, or nil for any other content.
+func (w *guardWalk) run(tag string, next *metav1.Tombstone) error {
+	if w.unrestricted(w.act) {
 		return nil
 	}
-	w := &guardWalk{
-		Guard:     g,
-		act:       act,
-		requested: policy.Access{Repository: g.repository, Verb: act.Verb()},
-		manifests: manifests,
-		reason:    reason,
-	}
-	err := g.rights.Judge(w.requested, "")
+	err := w.authorize("")
 	if err != nil {
-		return fromPolicyError(g.rights, err)
+		return fromPolicyError(w.rights, err)
 	}
 	if tag != "" {
-		err = w.checkTag(tag)
+		err = w.checkTag(tag, next)
 	}
 	for i, seen := 0, map[Digest]bool{}; i < len(w.manifests) && err == nil; i++ {
 		if d := w.manifests[i]; !seen[d] {
@@ -178,30 +198,24 @@ func (g Guard) check(act policy.Act, tag string, manifests []Digest, reason stri
 	if err != nil && w.reason != "" {
 		err = fmt.Errorf("%w (%s)", err, w.reason)
 	}
-	return cmp.Or(g.access.r.err, fromPolicyError(g.rights, err))
+	return cmp.Or(w.access.r.err, fromPolicyError(w.rights, err))
 }
 
-// guardWalk holds the state of one Guard.check.
-type guardWalk struct {
-	Guard
-	act       policy.Act
-	requested policy.Access
-	// manifests are those found so far. tags counts the checked tags, excluding fallback tags.
-	manifests []Digest
-	tags      int
-	reason    string
+// authorize checks the action against the access rules for a tag, or for the repository if tag is empty.
+func (w *guardWalk) authorize(tag string) error {
+	return w.rights.Judge(policy.Access{Repository: w.repository, Verb: w.act.Verb()}, tag)
 }
 
-func (w *guardWalk) checkTag(tag string) error {
+func (w *guardWalk) checkTag(tag string, next *metav1.Tombstone) error {
 	if w.act == policy.Move {
-		if err := w.checkInherited(tag, nil); err != nil {
+		if err := w.checkInherited(tag, next); err != nil {
 			return err
 		}
 	}
 	subject := SubjectOfTag(tag)
 	if subject == "" {
 		w.tags++
-		return cmp.Or(w.rights.Judge(w.requested, tag), w.rights.Unprotected(w.repository, tag, w.act))
+		return cmp.Or(w.authorize(tag), w.rights.Unprotected(w.repository, tag, w.act))
 	}
 	w.manifests, w.reason = append(w.manifests, subject), fallbackTagReason(tag)
 	if w.act == policy.Sign { // the fallback tag itself is only created
@@ -212,7 +226,7 @@ func (w *guardWalk) checkTag(tag string) error {
 
 func (w *guardWalk) checkManifest(d Digest) error {
 	for _, tag := range w.access.r.tagsOf(w.repository, d, maxWalk) {
-		if err := w.checkTag(tag); err != nil {
+		if err := w.checkTag(tag, nil); err != nil {
 			return err
 		}
 	}
@@ -233,7 +247,7 @@ func (w *guardWalk) checkUntagged(tag string, subject Digest) error {
 		return nil
 	}
 	w.reason = "its image has no tag, and was not pushed by you"
-	return w.rights.Judge(w.requested, tag)
+	return w.authorize(tag)
 }
 
 // digests returns the digests that follow prefix in keys, at most maxWalk+1.
