@@ -72,7 +72,8 @@ func pullAged(s *Site, p *Prediction, op Op) {
 	default: // The tag advances through its released images, and skips those that the upstream has withdrawn.
 		p.Expect(MinimumAge)
 		p.Allow(previous...)
-		if !r.served[op.Tag] {
+		// The cache denies an image that the upstream has revoked and deleted.
+		if !r.served[op.Tag] || upstream.revoked(previous, op.Repo, upstream.resolve(op.Repo)) {
 			p.Tolerate(Refused)
 		}
 	}
