@@ -74,6 +74,10 @@ type Config struct {
 	RequireTOTP string
 	// AllowEmptyFile accepts an htpasswd file without users, because another login method is configured.
 	AllowEmptyFile bool
+	// RemovalsPath is the node's file for the htpasswd removals that the Ledger has not recorded yet. If it is empty, a restart
+	// forgets them. WriteFile is required with it, and replaces a file atomically and durably.
+	RemovalsPath string
+	WriteFile    func(path string, data []byte) error
 	// LocalDisabled rejects every login of a local user (auth.local.disabled).
 	LocalDisabled bool
 	// Host is the registry's external URL (http.host), used for the token realm. The default is the request's host.

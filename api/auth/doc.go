@@ -33,7 +33,7 @@
 //   - AUTH-6: A registry token carries an identity, not permissions. Its scopes only narrow what the current rules allow.
 //     It is revoked with the secret or htpasswd line that it was issued for. If the user is missing from the file, the node
 //     rejects the token at once, and revokes it when the file has stayed the same for two seconds, or after five minutes.
-//     From then on, the process ignores another line with that name until the cluster has recorded the removal.
+//     From then on, the node ignores another line with that name, even after a restart, until the cluster has recorded the removal.
 //   - AUTH-7: Clients are never directed to a plain HTTP realm other than loopback, because they would send their
 //     password there.
 //   - AUTH-8: Password guessing is rate limited. A password over the limit is rejected with KIND_QUOTA even if it is

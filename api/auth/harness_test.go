@@ -10,6 +10,7 @@ import (
 	"net/http/httptest"
 	"net/netip"
 	"net/url"
+	"os"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -122,6 +123,8 @@ func (l *ledger) newNodeWithFile(t *testing.T, node, path string) *testNode {
 	d.Authenticator = open(t, path, func(c *Config) {
 		c.Ledger, c.NodeID, c.Keys = l, node, func() []Key { return d.keys }
 		c.ClientAddress = func(r *http.Request) netip.Addr { return netip.MustParseAddrPort(r.RemoteAddr).Addr() }
+		c.RemovalsPath = path + "." + node + ".removals"
+		c.WriteFile = func(path string, data []byte) error { return os.WriteFile(path, data, 0o600) }
 	})
 	return d
 }

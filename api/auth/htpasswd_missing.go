@@ -3,7 +3,11 @@ package auth
 import (
 	"context"
 	"crypto/sha256"
+	"encoding/json"
+	"errors"
+	"fmt"
 	"maps"
+	"os"
 	"slices"
 	"strings"
 	"time"
@@ -25,10 +29,10 @@ const (
 
 // pendingRemoval describes a missing user whose removal is not recorded yet.
 type pendingRemoval struct {
-	// line ends with the fingerprint of the user's last line, if that is known.
-	line string
-	// due is the time from which the user counts as removed.
-	due time.Time
+	// Line is the fingerprint of the user's last line, or meta.UnknownLine.
+	Line string `json:"line"`
+	// Due is the time from which the user counts as removed.
+	Due time.Time `json:"due"`
 }
 
 // awaitRemovals returns the subjects that count as removed. missing has the last lines of the subjects that are not in set.
@@ -66,14 +70,15 @@ func (p *htpasswdFile) scheduleRemovals(missing map[string]string, delay time.Du
 			continue
 		}
 		removal, isScheduled := p.pendingRemovals[subject]
-		if !isScheduled || removal.due.After(now.Add(delay)) {
-			removal = pendingRemoval{line: line, due: now.Add(delay)}
+		if !isScheduled || removal.Due.After(now.Add(delay)) {
+			removal = pendingRemoval{Line: line, Due: now.Add(delay)}
 		}
 		p.pendingRemovals[subject] = removal
-		if !now.Before(removal.due) {
+		if !now.Before(removal.Due) {
 			removed = append(removed, subject)
 		}
 	}
+	p.saveRemovals()
 	return removed
 }
 
@@ -86,8 +91,8 @@ func (p *htpasswdFile) ignoreReusedNames(users map[string][]byte, names map[stri
 		if !names[name] {
 			continue
 		}
-		isSameLine := strings.HasSuffix(removal.line, fingerprint(name, users[name]))
-		if isSameLine || p.standby || time.Now().Before(removal.due) {
+		isSameLine := removal.Line == fingerprint(name, users[name])
+		if isSameLine || p.standby || time.Now().Before(removal.Due) {
 			delete(p.pendingRemovals, subject)
 			continue
 		}
@@ -96,12 +101,14 @@ func (p *htpasswdFile) ignoreReusedNames(users map[string][]byte, names map[stri
 		p.ignoresLines = true
 		p.log.Warn("htpasswd: a new line is ignored until the cluster has recorded the removal of its name", "path", p.path, "user", name)
 	}
+	p.saveRemovals()
 }
 
 // finishRemovals activates the ignored lines of the subjects whose removals have been recorded.
 func (p *htpasswdFile) finishRemovals(isRecorded func(subject string) bool) {
 	p.mu.Lock()
 	maps.DeleteFunc(p.pendingRemovals, func(subject string, _ pendingRemoval) bool { return isRecorded(subject) })
+	p.saveRemovals()
 	mustReload := p.ignoresLines
 	if mustReload { // The file must be installed again, although it has not changed.
 		p.seen.sum, p.seen.settled = [sha256.Size]byte{}, false
@@ -110,4 +117,37 @@ func (p *htpasswdFile) finishRemovals(isRecorded func(subject string) bool) {
 	if mustReload {
 		p.reloadIfChanged()
 	}
+}
+
+// loadRemovals restores the pending removals of the node's previous process.
+func (p *htpasswdFile) loadRemovals() error {
+	data, err := os.ReadFile(p.removalsPath)
+	if errors.Is(err, os.ErrNotExist) { // also for an empty path
+		return nil
+	}
+	if err == nil {
+		err = json.Unmarshal(data, &p.savedRemovals)
+	}
+	if err != nil {
+		return fmt.Errorf("read %s: %w; if it is damaged, delete it after you have checked htpasswd for reused names", p.removalsPath, err)
+	}
+	maps.Copy(p.pendingRemovals, p.savedRemovals)
+	return nil
+}
+
+// saveRemovals writes the pending removals to the node's disk if they have changed. After a failure, the next call tries again.
+// The caller holds mu.
+func (p *htpasswdFile) saveRemovals() {
+	if p.removalsPath == "" || maps.Equal(p.pendingRemovals, p.savedRemovals) {
+		return
+	}
+	data, err := json.Marshal(p.pendingRemovals)
+	if err == nil {
+		err = p.writeFile(p.removalsPath, data)
+	}
+	if err != nil {
+		p.log.Warn("htpasswd: failed to save removed users; do not restart the node before it has a quorum", "error", err)
+		return
+	}
+	p.savedRemovals = maps.Clone(p.pendingRemovals)
 }

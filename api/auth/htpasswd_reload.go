@@ -16,6 +16,8 @@ import (
 	"time"
 
 	"github.com/pontoon-registry/pontoon/api/internal/passwords"
+	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/policy"
 )
 
 // reloadInterval is the minimum time between the checks of the file that snapshot makes.
@@ -38,6 +40,9 @@ type htpasswdFile struct {
 	allowEmpty bool
 	// standby is Config.Standby. Such a node records no removals, so it ignores no lines.
 	standby bool
+	// removalsPath and writeFile are Config.RemovalsPath and Config.WriteFile.
+	removalsPath string
+	writeFile    func(path string, data []byte) error
 	// matches compares a password with a hash. Tests wrap it to measure the work of a login.
 	matches func(passwords.Hash, string) bool
 
@@ -52,8 +57,8 @@ type htpasswdFile struct {
 
 	mu   sync.Mutex // guards the fields below, and serializes reloads
 	seen fileState
-	// pendingRemovals is keyed by subject.
-	pendingRemovals map[string]pendingRemoval
+	// pendingRemovals is keyed by subject. savedRemovals is its copy at removalsPath.
+	pendingRemovals, savedRemovals map[string]pendingRemoval
 	// ignoresLines is true if current lacks a line of the file, because of pendingRemovals.
 	ignoresLines bool
 }
@@ -84,9 +89,12 @@ func openHtpasswd(c Config) (*htpasswdFile, error) {
 		path: c.Path, log: c.Log, queue: newVerifyQueue(runtime.GOMAXPROCS(0), c.Wait), throttle: newThrottle(),
 		ttl: c.Remember, start: time.Now(), changed: make(chan struct{}, 1), matches: passwords.Hash.Matches,
 		quick: newQuickQueue(runtime.GOMAXPROCS(0), c.Wait), allowEmpty: c.AllowEmptyFile, standby: c.Standby,
-		pendingRemovals: map[string]pendingRemoval{},
+		pendingRemovals: map[string]pendingRemoval{}, removalsPath: c.RemovalsPath, writeFile: c.WriteFile,
 	}
 	_, _ = rand.Read(p.key[:]) // crypto/rand never fails
+	if err := p.loadRemovals(); err != nil {
+		return nil, err
+	}
 	if c.Path == "" {
 		p.install(nil, fileState{})
 		return p, nil
@@ -105,6 +113,11 @@ func (p *htpasswdFile) install(users map[string][]byte, seen fileState) {
 	p.ignoreReusedNames(users, seen.names)
 	set := newUserSet(users, p.ttl, p.current.Load())
 	set.names = seen.names
+	for subject, removal := range p.pendingRemovals { // After a restart, the metadata may not have the line.
+		if removal.Line != meta.UnknownLine {
+			set.former[removal.Line] = strings.TrimPrefix(subject, policy.KindUser)
+		}
+	}
 	p.current.Store(set)
 	p.seen = seen
 	for _, problem := range seen.skipped {

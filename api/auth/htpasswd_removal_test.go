@@ -256,3 +256,60 @@ func TestNameThatIsReusedWithoutAQuorumGetsNoRolesOrTokens(t *testing.T) {
 		})
 	}
 }
+
+// AUTH-6
+func TestRemovalWithoutAQuorumOutlastsARestart(t *testing.T) {
+	for name, c := range map[string]struct{ isVersion11, isSameLine, hasNoToken bool }{
+		"namesake":               {},
+		"version 11":             {isVersion11: true},
+		"version 11, roles only": {isVersion11: true, hasNoToken: true},
+		"same line":              {isSameLine: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				l, down := newLedger(t), &atomic.Bool{}
+				if c.isVersion11 {
+					l = newLedgerAtVersion11(t)
+				}
+				l.do(roleOfAnn)
+				var token string
+				if !c.hasNoToken {
+					token = as("ann", l.issue("user:ann", ""))
+				}
+				line := entry(t, "ann", "ann")
+				d := l.restart(t, "n1", line)
+				d.cfg.Ledger = unreachableLedger{l, down, true}
+				down.Store(true)
+				d.setFile("")
+				d.expect(d.revokeLines(t.Context()), "no quorum")
+
+				if !c.isSameLine {
+					line = entry(t, "ann", "namesake")
+				}
+				d.setFile(line)
+				d = l.newNodeWithFile(t, "n1", d.cfg.Path).run()
+				time.Sleep(2 * flushInterval)
+				if c.isSameLine {
+					d.wantPull(token, "yes")
+					return
+				}
+				if token != "" {
+					d.wantPull(token, "suspended")
+				}
+				if c.isVersion11 {
+					l.do("raise_version {version: 12}")
+				}
+				d.wantPull(as("ann", "namesake"), "former user")
+				l.do(confirmAnn)
+				l.newNodeWithFile(t, "n1", d.cfg.Path).wantPull(as("ann", "namesake"), "yes")
+			})
+		})
+	}
+}
+
+func TestDamagedFileOfRemovalsIsReported(t *testing.T) {
+	c := Config{Mode: ModeHtpasswd, Realm: "Registry", Path: file(t, entry(t, "ann", "ann")), RemovalsPath: file(t, "{")}
+	if _, err := New(c); err == nil || !strings.Contains(err.Error(), c.RemovalsPath) {
+		t.Errorf("got %v, expected an error that names %s", err, c.RemovalsPath)
+	}
+}

@@ -192,7 +192,7 @@ type removals struct {
 	replaced    []string
 }
 
-// missingLines returns the last lines of the users whose removal must be recorded, by subject. The ID of a marker ends with its line.
+// missingLines returns the last lines of the users whose removal must be recorded, by subject.
 func (r removals) missingLines() map[string]string {
 	lines := map[string]string{}
 	for _, marker := range r.markers {
@@ -202,6 +202,9 @@ func (r removals) missingLines() map[string]string {
 		lines[row.GetSubject()] = row.GetId()
 	}
 	maps.Copy(lines, r.users)
+	for subject, id := range lines { // The ID of a marker contains its line.
+		lines[subject] = cmp.Or(meta.SecretItem{ID: id}.MarkedLine(), id)
+	}
 	return lines
 }
 

@@ -3,9 +3,11 @@ package server
 import (
 	"context"
 	"fmt"
+	"path/filepath"
 
 	"github.com/pontoon-registry/pontoon/api"
 	"github.com/pontoon-registry/pontoon/api/auth"
+	"github.com/pontoon-registry/pontoon/cluster/disk"
 	"github.com/pontoon-registry/pontoon/meta"
 )
 
@@ -19,6 +21,7 @@ func (r *registry) openAuth(context.Context) (err error) {
 	c.Ledger, c.Keys, c.Sealer = r.ledger, r.secrets.trust.TokenKeys, r.secrets.trust
 	if r.isMember() {
 		c.NodeID, c.Provision = r.node.ID(), r.personalProjects()
+		c.RemovalsPath, c.WriteFile = filepath.Join(r.cfg.Cluster.DataDir, "htpasswd-removals.json"), disk.WriteFile
 	} else {
 		c.NodeID, c.Standby = "standby", true
 	}
