@@ -79,6 +79,11 @@ func Accepts(store *metav1.RegionStore) bool {
 	return store.GetState() == storeFilling || store.GetState() == storeFilled
 }
 
+// FillIsComplete reports whether a regional store, which may be nil, has received the earlier layers, backups and audit records.
+func FillIsComplete(store *metav1.RegionStore) bool {
+	return store.GetState() == storeFilled && !store.GetAwaitsBackups()
+}
+
 // countStores returns the number of stores that are in one of the states.
 func countStores(stores []*metav1.RegionStore, states ...metav1.RegionStoreState) (n int) {
 	for _, store := range stores {

@@ -160,8 +160,7 @@ func (t regions) claim(s RegionStores, store *metav1.RegionStore, c *metav1.Chan
 func (t regions) startScan(store *metav1.RegionStore, state metav1.RegionStoreState) {
 	store.State, store.Changed = state, t.tx.stamp()
 	store.Scanning, store.ScannedThrough = true, nil
-	store.Lost = false
-	store.AwaitsBackups = state == storeFilling && t.tx.system.GetVersion() >= version12
+	store.Lost, store.AwaitsBackups = false, false
 }
 
 // nextScanPage returns at most n blobs that a store's scan can finish now, and reports whether more remain. The scan of a
@@ -199,6 +198,16 @@ func (v *View) CanScanRegion(store *metav1.RegionStore) bool {
 	return len(page) > 0 || !more
 }
 
+// ScanMustAwaitBackups reports whether the next step of a store's scan would end the scan of a fill, at a command version that lacks
+// AwaitsBackups. The store could then become filled without the backups.
+func (v *View) ScanMustAwaitBackups(store *metav1.RegionStore) bool {
+	if store.GetState() != storeFilling || v.system.GetVersion() >= version12 {
+		return false
+	}
+	_, more := v.nextScanPage(v.regionStores(), store, regionScanPage)
+	return !more
+}
+
 // scan brings a store's queue up to date for one page of blobs, and marks the blobs without any copy as lost.
 func (t regions) scan(s RegionStores, store *metav1.RegionStore) {
 	if !store.GetScanning() {
@@ -234,6 +243,7 @@ func (t regions) save(s RegionStores) {
 	for _, store := range s.GetStores() {
 		if store.GetState() == storeFilling && !store.GetScanning() && store.GetBacklog() == 0 {
 			store.State, store.Changed = storeFilled, t.tx.stamp()
+			store.AwaitsBackups = t.tx.system.GetVersion() >= version12
 		}
 	}
 	switch {

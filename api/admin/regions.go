@@ -99,8 +99,7 @@ func (s regionState) mayBeIntact(region string) bool {
 func (s regionState) needsVerification(region string) bool {
 	others := 0
 	for _, store := range s.report.GetStores() {
-		row := s.rows.Named(store.GetRegion())
-		isFilled := row.GetState() == metav1.RegionStoreState_REGION_STORE_STATE_FILLED && !row.GetAwaitsBackups()
+		isFilled := meta.FillIsComplete(s.rows.Named(store.GetRegion()))
 		if store.GetRegion() != region && isFilled && store.GetProblem() == "" {
 			others++
 		}

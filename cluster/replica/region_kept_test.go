@@ -7,6 +7,7 @@ import (
 
 	"github.com/pontoon-registry/pontoon/blobs"
 	"github.com/pontoon-registry/pontoon/blobs/blobstest"
+	"github.com/pontoon-registry/pontoon/meta"
 )
 
 // REGION-8
@@ -105,6 +106,42 @@ func TestANewStoreAwaitsALayerThatIsDeletedDuringItsFill(t *testing.T) {
 			t.Errorf("the fill has not finished: %v", c.stores())
 		}
 	})
+}
+
+// REGION-9
+func TestAFillAwaitsTheBackupsBeforeFinalization(t *testing.T) {
+	for _, end := range []string{"copies", "copies without another store", "finalization"} {
+		t.Run(end, func(t *testing.T) {
+			withRegionsAt(t, meta.StoreIdentityVersion-1, testTransit, "eu1", func(t *testing.T, c *testRegions) {
+				live := c.push(30)
+				c.addAll()
+				time.Sleep(time.Minute)
+				c.backupsPending.Store(true)
+				c.regions["ap"].empty(t)
+				c.must(`change_region_store {region: "ap" step: REGION_STORE_STEP_LOSE}`)
+				time.Sleep(3 * time.Minute)
+				if row := c.stores().Named("ap"); !meta.Accepts(row) || meta.FillIsComplete(row) {
+					t.Errorf("the store must be filling: %v", row)
+				}
+				if end == "finalization" {
+					c.must(`raise_version {version: %d}`, meta.StoreIdentityVersion)
+					time.Sleep(time.Minute)
+					c.expectIn("ap", live)
+					if meta.FillIsComplete(c.stores().Named("ap")) {
+						t.Errorf("the store is complete without the backups: %v", c.stores())
+					}
+				}
+				c.regions["us"].silent.Store(end == "copies without another store")
+				time.Sleep(time.Minute)
+				c.backupsPending.Store(false)
+				time.Sleep(3 * time.Minute)
+				c.expectIn("ap", live)
+				if !meta.FillIsComplete(c.stores().Named("ap")) {
+					t.Errorf("the fill has not finished: %v", c.stores())
+				}
+			})
+		})
+	}
 }
 
 func TestARemovalWaitsWhileTheLastCopiesOfADeletedLayerDiffer(t *testing.T) {

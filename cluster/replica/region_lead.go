@@ -171,8 +171,7 @@ func (r *Regions) Lead(ctx context.Context) error {
 	wg.Go(func() {
 		runStep(ctx, "remove stores", func(ctx context.Context) error { return r.scan(ctx, check.mayAdvance) })
 	})
-	isFill := func(_ context.Context, row *metav1.RegionStore) (bool, error) { return !isDraining(row), nil }
-	runStep(ctx, "queue the layers that stores lack", func(ctx context.Context) error { return r.scan(ctx, isFill) })
+	runStep(ctx, "queue the layers that stores lack", func(ctx context.Context) error { return r.scan(ctx, r.mayAdvanceFill) })
 	wg.Wait()
 	return nil
 }
@@ -203,13 +202,28 @@ func (r *Regions) confirmBackups(ctx context.Context) error {
 	})
 	for _, row := range rows.GetStores() {
 		// A layer that is deleted during the fill leaves the queue. The end of the fill starts the comparison that finds it.
-		isFilled := row.GetState() == metav1.RegionStoreState_REGION_STORE_STATE_FILLED
-		if row.GetAwaitsBackups() && isFilled && !r.mayLackBackups(ctx, r.Stores(ctx)) {
+		if row.GetAwaitsBackups() && !r.mayLackBackups(ctx, r.Stores(ctx)) {
 			confirm := r.change(row.GetRegion(), row.GetId(), metav1.RegionStoreStep_REGION_STORE_STEP_CONFIRM_BACKUPS)
 			err = errors.Join(err, r.propose(ctx, confirm))
 		}
 	}
 	return err
+}
+
+// mayAdvanceFill reports whether a store is not draining and its scan may continue (REGION-9). Unlike confirmBackups, it does not
+// wait for other stores that are unusable, because the layers of the last step would meanwhile lack a copy.
+func (r *Regions) mayAdvanceFill(ctx context.Context, row *metav1.RegionStore) (bool, error) {
+	var mustAwait bool
+	err := r.localView(ctx, func(v *meta.View) error {
+		mustAwait = v.ScanMustAwaitBackups(row)
+		return v.Err()
+	})
+	if err != nil || !mustAwait {
+		return err == nil && !isDraining(row), err
+	}
+	stores := r.Stores(ctx)
+	isWritable := slices.ContainsFunc(stores, func(s RegionStore) bool { return s.ID == row.GetId() && s.Writable() })
+	return isWritable && !r.backupsPending(ctx, stores), nil
 }
 
 // scan proposes steps of the selected stores' scans until none can make progress.
@@ -370,5 +384,10 @@ func (r *Regions) checkNoImports(ctx context.Context, region string) error {
 // A store that is unusable may be destroyed, or have the only copy. Check and the job that copies the backups report the causes.
 func (r *Regions) mayLackBackups(ctx context.Context, stores []RegionStore) bool {
 	isUncertain := func(s RegionStore) bool { return errors.Is(s.Err, errNotProbed) || (s.accepts() && !s.Writable()) }
-	return slices.ContainsFunc(stores, isUncertain) || !r.kept.covers(stores) || r.cfg.BackupsPending(ctx)
+	return slices.ContainsFunc(stores, isUncertain) || r.backupsPending(ctx, stores)
+}
+
+// backupsPending is like mayLackBackups, but considers only the usable stores.
+func (r *Regions) backupsPending(ctx context.Context, stores []RegionStore) bool {
+	return !r.kept.covers(stores) || r.cfg.BackupsPending(ctx)
 }

@@ -157,7 +157,7 @@ func AddRegions(d *Cluster) {
 	n.WaitFilled()
 }
 
-// fillTimeout limits a fill. After half an hour of chaos, that includes more than 4,000 audit files.
+// fillTimeout limits a fill. After half an hour of chaos, that includes more than 3,000 audit files.
 const fillTimeout = 6 * time.Minute
 
 // WaitFilled waits until every region's store has the layers, backups and audit records from before it was added. Later layers may be pending.

@@ -59,7 +59,7 @@ type Regions struct {
 	Problems []error
 	// writable is the number of usable stores that accept layers.
 	writable int
-	// withBackups is the number of those that do not await backups.
+	// withBackups is the number of those whose fill is complete.
 	withBackups int
 }
 
@@ -163,7 +163,11 @@ func (r *Regions) checkRule() {
 func (r *Regions) countSingleCopies(v *meta.View, usable []*metav1.RegionStore) error {
 	queues := slices.DeleteFunc(slices.Clone(usable), func(s *metav1.RegionStore) bool { return !meta.Accepts(s) })
 	r.writable = len(queues)
-	r.withBackups = len(slices.DeleteFunc(slices.Clone(queues), (*metav1.RegionStore).GetAwaitsBackups))
+	for _, store := range queues {
+		if meta.FillIsComplete(store) {
+			r.withBackups++
+		}
+	}
 	queues = slices.DeleteFunc(queues, (*metav1.RegionStore).GetScanning)
 	slices.SortFunc(queues, func(a, b *metav1.RegionStore) int {
 		return cmp.Compare(a.GetPending().GetBlobs(), b.GetPending().GetBlobs())
@@ -210,7 +214,7 @@ func (r Regions) storeLoss() *adminv1.Loss {
 	case r.writable <= safeCopies:
 		l.Detail = "every layer has two copies, but pushes would stop, because only two stores are usable"
 	case r.withBackups < safeCopies:
-		l.Detail = "backups and audit records may have no second copy, because two stores are being filled"
+		l.Detail = "backups and audit records may have no second copy, because fewer than two usable stores are filled"
 	default:
 		l.Survivable, l.AtRisk = true, durationpb.New(0)
 		l.Detail, l.Advice = "the other regions have every layer", ""

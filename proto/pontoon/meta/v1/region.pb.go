@@ -248,7 +248,7 @@ type RegionStore struct {
 	MarkerId string `protobuf:"bytes,10,opt,name=marker_id,json=markerId,proto3" json:"marker_id,omitempty"`
 	// True if the store is draining and was declared lost, so that its removal does not wait for it. Since version 12.
 	Lost bool `protobuf:"varint,11,opt,name=lost,proto3" json:"lost,omitempty"`
-	// True from the start of a fill until the store has the backups, the deleted layers that they need, and the audit archive.
+	// True from when the store is filled until it also has the backups, the deleted layers that they need, and the audit archive.
 	// Since version 12.
 	AwaitsBackups bool `protobuf:"varint,12,opt,name=awaits_backups,json=awaitsBackups,proto3" json:"awaits_backups,omitempty"`
 	unknownFields protoimpl.UnknownFields
