@@ -29,10 +29,10 @@ const (
 
 // pendingRemoval describes a missing user whose removal is not recorded yet.
 type pendingRemoval struct {
-	// Line is the fingerprint of the user's last line, or meta.UnknownLine.
-	Line string `json:"line"`
-	// Due is the time from which the user counts as removed.
-	Due time.Time `json:"due"`
+	// line is the fingerprint of the user's last line, or meta.UnknownLine.
+	line string
+	// due is the time from which the user counts as removed.
+	due time.Time
 }
 
 // awaitRemovals returns the subjects that count as removed. missing has the last lines of the subjects that are not in set.
@@ -70,11 +70,11 @@ func (p *htpasswdFile) scheduleRemovals(missing map[string]string, delay time.Du
 			continue
 		}
 		removal, isScheduled := p.pendingRemovals[subject]
-		if !isScheduled || removal.Due.After(now.Add(delay)) {
-			removal = pendingRemoval{Line: line, Due: now.Add(delay)}
+		if !isScheduled || removal.due.After(now.Add(delay)) {
+			removal = pendingRemoval{line: line, due: now.Add(delay)}
 		}
 		p.pendingRemovals[subject] = removal
-		if !now.Before(removal.Due) {
+		if !now.Before(removal.due) {
 			removed = append(removed, subject)
 		}
 	}
@@ -91,8 +91,8 @@ func (p *htpasswdFile) ignoreReusedNames(users map[string][]byte, names map[stri
 		if !names[name] {
 			continue
 		}
-		isSameLine := removal.Line == fingerprint(name, users[name])
-		if isSameLine || p.standby || time.Now().Before(removal.Due) {
+		isSameLine := removal.line == fingerprint(name, users[name])
+		if isSameLine || p.standby || time.Now().Before(removal.due) {
 			delete(p.pendingRemovals, subject)
 			continue
 		}
@@ -131,23 +131,31 @@ func (p *htpasswdFile) loadRemovals() error {
 	if err != nil {
 		return fmt.Errorf("read %s: %w; if it is damaged, delete it after you have checked htpasswd for reused names", p.removalsPath, err)
 	}
-	maps.Copy(p.pendingRemovals, p.savedRemovals)
+	for subject, line := range p.savedRemovals {
+		p.pendingRemovals[subject] = pendingRemoval{line: line}
+	}
 	return nil
 }
 
-// saveRemovals writes the pending removals to the node's disk if they have changed. After a failure, the next call tries again.
-// The caller holds mu.
+// saveRemovals writes the removals that are due to the node's disk, if they have changed. It omits the others, because a rewrite may
+// finish while the node is stopped. After a failure, the next call tries again. The caller holds mu.
 func (p *htpasswdFile) saveRemovals() {
-	if p.removalsPath == "" || maps.Equal(p.pendingRemovals, p.savedRemovals) {
+	lines := map[string]string{}
+	for subject, removal := range p.pendingRemovals {
+		if !time.Now().Before(removal.due) {
+			lines[subject] = removal.line
+		}
+	}
+	if p.removalsPath == "" || maps.Equal(lines, p.savedRemovals) {
 		return
 	}
-	data, err := json.Marshal(p.pendingRemovals)
+	data, err := json.Marshal(lines)
 	if err == nil {
 		err = p.writeFile(p.removalsPath, data)
 	}
 	if err != nil {
-		p.log.Warn("htpasswd: failed to save removed users; do not restart the node before it has a quorum", "error", err)
+		p.log.Warn("htpasswd: failed to save the removals that the cluster has not recorded", "path", p.removalsPath, "error", err)
 		return
 	}
-	p.savedRemovals = maps.Clone(p.pendingRemovals)
+	p.savedRemovals = lines
 }

@@ -57,8 +57,10 @@ type htpasswdFile struct {
 
 	mu   sync.Mutex // guards the fields below, and serializes reloads
 	seen fileState
-	// pendingRemovals is keyed by subject. savedRemovals is its copy at removalsPath.
-	pendingRemovals, savedRemovals map[string]pendingRemoval
+	// pendingRemovals is keyed by subject.
+	pendingRemovals map[string]pendingRemoval
+	// savedRemovals is the content of removalsPath: the last lines of the removed users, by subject.
+	savedRemovals map[string]string
 	// ignoresLines is true if current lacks a line of the file, because of pendingRemovals.
 	ignoresLines bool
 }
@@ -114,8 +116,8 @@ func (p *htpasswdFile) install(users map[string][]byte, seen fileState) {
 	set := newUserSet(users, p.ttl, p.current.Load())
 	set.names = seen.names
 	for subject, removal := range p.pendingRemovals { // After a restart, the metadata may not have the line.
-		if removal.Line != meta.UnknownLine {
-			set.former[removal.Line] = strings.TrimPrefix(subject, policy.KindUser)
+		if removal.line != meta.UnknownLine {
+			set.former[removal.line] = strings.TrimPrefix(subject, policy.KindUser)
 		}
 	}
 	p.current.Store(set)

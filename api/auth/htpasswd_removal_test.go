@@ -307,6 +307,23 @@ func TestRemovalWithoutAQuorumOutlastsARestart(t *testing.T) {
 	}
 }
 
+func TestRewriteThatEndsWhileTheNodeIsStoppedRemovesNobody(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := newLedger(t)
+		token := as("ann", l.issue("user:ann", ""))
+		d := l.restart(t, "n1", entry(t, "ann", "ann"))
+		d.setFile("")
+		ctx, stop := context.WithTimeout(t.Context(), rewriteTime/2)
+		defer stop()
+		d.expect(d.revokeLines(ctx), "nil")
+		d.setFile(entry(t, "ann", "ann")) // with a new salt
+		time.Sleep(2 * maxRewriteTime)
+		d = l.newNodeWithFile(t, "n1", d.cfg.Path).run()
+		time.Sleep(2 * flushInterval)
+		d.wantPull(token, "yes")
+	})
+}
+
 func TestDamagedFileOfRemovalsIsReported(t *testing.T) {
 	c := Config{Mode: ModeHtpasswd, Realm: "Registry", Path: file(t, entry(t, "ann", "ann")), RemovalsPath: file(t, "{")}
 	if _, err := New(c); err == nil || !strings.Contains(err.Error(), c.RemovalsPath) {
