@@ -62,7 +62,8 @@ func mainSiteServes(s *Site, op Op) bool {
 // pullAged reads the manifest of Repo:Tag through the cache.
 func pullAged(s *Site, p *Prediction, op Op) {
 	r, upstream := s.agedRepo(op.Repo), s.world.Sites[0]
-	latest := upstream.repo(upstream.resolve(op.Repo)).Tags[op.Tag].Image
+	name := upstream.resolve(op.Repo)
+	latest := upstream.repo(name).Tags[op.Tag].Image
 	previous := filter(r.seen[op.Tag], func(image string) bool { return slices.Contains(r.released, image) })
 	switch {
 	case slices.Contains(r.released, latest):
@@ -73,7 +74,8 @@ func pullAged(s *Site, p *Prediction, op Op) {
 		p.Expect(MinimumAge)
 		p.Allow(previous...)
 		// The cache denies an image that the upstream has revoked and deleted.
-		if !r.served[op.Tag] || upstream.revoked(previous, op.Repo, upstream.resolve(op.Repo)) {
+		deleted := filter(previous, func(image string) bool { return !upstream.repo(name).Manifests[image] })
+		if !r.served[op.Tag] || upstream.revoked(deleted, op.Repo, name) {
 			p.Tolerate(Refused)
 		}
 	}
