@@ -14,6 +14,7 @@ import (
 //	           └──── claim ──── new ◄── lose ───┘
 //
 // The states concern only the live layers, so that the two-copy rule does not wait for backups. AwaitsBackups tracks the rest of a fill.
+// Before version 12, the leader delays the end of the scan instead.
 
 // regionScanPage is the number of blobs in one step of a scan.
 const regionScanPage = 500
@@ -201,7 +202,7 @@ func (v *View) CanScanRegion(store *metav1.RegionStore) bool {
 // ScanMustAwaitBackups reports whether the next step of a store's scan would end the scan of a fill, at a command version that lacks
 // AwaitsBackups. The store could then become filled without the backups.
 func (v *View) ScanMustAwaitBackups(store *metav1.RegionStore) bool {
-	if store.GetState() != storeFilling || v.system.GetVersion() >= version12 {
+	if store.GetState() != storeFilling || !store.GetScanning() || v.system.GetVersion() >= version12 {
 		return false
 	}
 	_, more := v.nextScanPage(v.regionStores(), store, regionScanPage)

@@ -144,6 +144,26 @@ func TestAFillAwaitsTheBackupsBeforeFinalization(t *testing.T) {
 	}
 }
 
+// REGION-9
+func TestAFillBeforeFinalizationAwaitsItsOnlySource(t *testing.T) {
+	withRegionsAt(t, meta.StoreIdentityVersion-1, testTransit, "ap1 eu1", func(t *testing.T, c *testRegions) {
+		c.backupsPending.Store(true)
+		c.addAll()
+		c.regions["eu"].silent.Store(true)
+		time.Sleep(time.Minute)
+		c.backupsPending.Store(false) // The usable stores have the same files.
+		time.Sleep(3 * time.Minute)
+		if meta.FillIsComplete(c.stores().Named("ap")) {
+			t.Errorf("the store is complete without the backups: %v", c.stores())
+		}
+		c.regions["eu"].silent.Store(false)
+		time.Sleep(3 * time.Minute)
+		if !meta.FillIsComplete(c.stores().Named("ap")) {
+			t.Errorf("the fill has not finished: %v", c.stores())
+		}
+	})
+}
+
 func TestARemovalWaitsWhileTheLastCopiesOfADeletedLayerDiffer(t *testing.T) {
 	withRegions(t, testTransit, "eu1", func(t *testing.T, c *testRegions) {
 		kept := c.push(20)

@@ -210,20 +210,29 @@ func (r *Regions) confirmBackups(ctx context.Context) error {
 	return err
 }
 
-// mayAdvanceFill reports whether a store is not draining and its scan may continue (REGION-9). Unlike confirmBackups, it does not
-// wait for other stores that are unusable, because the layers of the last step would meanwhile lack a copy.
+// mayAdvanceFill reports whether a store is not draining and its scan may continue (REGION-9). While a filled store is usable, it
+// does not wait for other stores that are unusable, because the layers of the last step would meanwhile lack a copy.
 func (r *Regions) mayAdvanceFill(ctx context.Context, row *metav1.RegionStore) (bool, error) {
 	var mustAwait bool
 	err := r.localView(ctx, func(v *meta.View) error {
 		mustAwait = v.ScanMustAwaitBackups(row)
 		return v.Err()
 	})
-	if err != nil || !mustAwait {
-		return err == nil && !isDraining(row), err
+	if err != nil {
+		return false, err
+	}
+	if !mustAwait {
+		return !isDraining(row), nil
 	}
 	stores := r.Stores(ctx)
-	isWritable := slices.ContainsFunc(stores, func(s RegionStore) bool { return s.ID == row.GetId() && s.Writable() })
-	return isWritable && !r.backupsPending(ctx, stores), nil
+	isSource := func(s RegionStore) bool {
+		return s.Err == nil && s.State == metav1.RegionStoreState_REGION_STORE_STATE_FILLED
+	}
+	isTarget := func(s RegionStore) bool { return s.ID == row.GetId() && s.Writable() }
+	if slices.ContainsFunc(stores, isSource) && slices.ContainsFunc(stores, isTarget) {
+		return !r.backupsPending(ctx, stores), nil
+	}
+	return !r.mayLackBackups(ctx, stores), nil
 }
 
 // scan proposes steps of the selected stores' scans until none can make progress.

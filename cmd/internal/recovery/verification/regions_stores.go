@@ -133,8 +133,12 @@ func (r *Regions) addProblem(advice, format string, args ...any) {
 	r.Problems = append(r.Problems, health.Advise(fmt.Errorf(format, args...), advice))
 }
 
-// checkProgress adds a problem if a filled store has fallen behind. A fill may take days.
+// checkProgress adds a problem if a filled store has fallen behind, or layers wait for the backups. A fill may take days.
 func (r *Regions) checkProgress(v *meta.View, row *metav1.RegionStore, now time.Time) error {
+	if now.Sub(time.Unix(0, row.GetChanged().GetWallTime())) > maxCopyDelay && v.ScanMustAwaitBackups(row) {
+		r.addProblem("finalize the upgrade, so that they are copied at once",
+			"some layers are not copied to the store of region %s until it has the backups and the audit archive", row.GetRegion())
+	}
 	if row.GetState() != metav1.RegionStoreState_REGION_STORE_STATE_FILLED {
 		return nil
 	}

@@ -148,3 +148,14 @@ func TestAStoreIsReportedAsFillingUntilItHasTheBackups(t *testing.T) {
 	f.change("b", "CONFIRM_BACKUPS")
 	expectState("filled")
 }
+
+func TestLayersThatWaitForTheBackupsAreReported(t *testing.T) {
+	f := regionFixture{newFixture(t, meta.StoreIdentityVersion-1), map[string]ConfiguredStore{}}
+	f.push("v1")
+	f.change("a", "ADD")
+	f.change("b", "ADD")
+	f.check("acknowledged with one copy", 0, "")
+	f.check("acknowledged with one copy", time.Hour, "not copied to the store of region b")
+	f.change("b", "SCAN")
+	f.check("acknowledged with one copy", time.Hour, "")
+}
