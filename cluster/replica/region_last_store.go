@@ -58,6 +58,9 @@ func (c *removalCheck) verifyLastStore(ctx context.Context, last, source RegionS
 	})
 }
 
+// expiryAdvice says how to end the need for a kept layer. A held backup also keeps the layers that were pushed after it.
+const expiryAdvice = "wait until those backups expire; a held backup does not, and needs `pontoon backup delete ID`"
+
 // compareKept returns an error if two stores have different copies of a kept layer. Only a backup has its digest.
 func (r *Regions) compareKept(ctx context.Context, last, source RegionStore, l paced.Layer) (err error) {
 	if absent, err := isAbsent(ctx, source.Blobs, l); absent || err != nil {
@@ -75,7 +78,7 @@ func (r *Regions) compareKept(ctx context.Context, last, source RegionStore, l p
 	if _, differs := errors.AsType[*paced.MismatchError](err); differs {
 		return fmt.Errorf("the regions %s and %s have different copies of %s, which older backups need: "+
 			"run `pontoon backup verify NAME --deep` with REGISTRY_CLUSTER_REGION=%[1]s and with REGISTRY_CLUSTER_REGION=%[2]s, "+
-			"and delete only a listed bad copy; otherwise wait until those backups expire", last.Region, source.Region, l.Key)
+			"and delete only a listed bad copy; otherwise "+expiryAdvice, last.Region, source.Region, l.Key)
 	}
 	if errors.Is(err, blobs.ErrNotFound) || errors.Is(err, blobs.ErrCorrupt) {
 		return storeError(last.Region, reader.CopyKey(ctx, last.Keys, source.Blobs, l))

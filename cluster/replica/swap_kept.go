@@ -41,7 +41,7 @@ func (r *Replica) copyKept(ctx context.Context, l paced.Layer) (err error) {
 	case errors.Is(err, blobs.ErrCorrupt), errors.Is(err, blobs.ErrNotFound):
 		return nil
 	case blobs.IsUnreadable(err):
-		return fmt.Errorf("%w; make it readable in the primary store, or wait until those backups expire", err)
+		return fmt.Errorf("%w; make it readable in the primary store, or %s", err, expiryAdvice)
 	case err != nil:
 		return err
 	}

@@ -105,7 +105,7 @@ func (d *drill) removeAndDelete(ctx context.Context, region string) error {
 	}
 }
 
-// resolveDifferentCopies deletes the copy that a verification names. If only the archived log needs the layer, it expires the backups.
+// resolveDifferentCopies deletes the copy that a verification names. If only the archived log needs the layer, it gives up the backups.
 func (d *drill) resolveDifferentCopies(ctx context.Context, key string, regions []string) error {
 	defer d.site.Set("cluster.region", model.HomeRegion)
 	badCopy := regexp.MustCompile(`bad copy of ` + regexp.QuoteMeta(key) + ` in filesystem (\S+):`)
@@ -121,7 +121,7 @@ func (d *drill) resolveDifferentCopies(ctx context.Context, key string, regions 
 			}
 		}
 	}
-	if _, err := expireBackups(ctx, d.call); err != nil {
+	if err := d.giveUpBackups(ctx); err != nil {
 		return err
 	}
 	return d.command(ctx, "gc run --wait")

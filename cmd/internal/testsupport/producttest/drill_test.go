@@ -34,6 +34,8 @@ type drill struct {
 	damages []string
 	// inflicted counts damages and losses, and withheld the losses for which the first check gave no promise.
 	inflicted, withheld map[string]int
+	// keptFile is the backup file that giveUpBackups does not delete, if any.
+	keptFile string
 }
 
 // layoutOf returns the layout of the stores in a run, or "".
@@ -70,6 +72,7 @@ func (d *drill) run(ctx context.Context, op model.Op) error {
 	}
 	switch op.Kind {
 	case "maintain":
+		d.keptFile = op.Name
 		return d.maintain(ctx, op.Mode)
 	case "misconfigure":
 		return d.misconfigure(ctx, op.Mode)

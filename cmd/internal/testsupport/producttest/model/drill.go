@@ -34,7 +34,7 @@ var (
 
 // IsDrill reports whether op belongs to the drill at the end of a run. The model generates these operations, but predicts nothing:
 //
-//   - maintain follows the procedure Mode of the manual, and checks its effect.
+//   - maintain follows the procedure Mode of the manual, and checks its effect. Name is a backup file that it must not delete, if any.
 //   - misconfigure restarts the site with the risky settings Mode.
 //   - damage applies Mode to the files From in the store Name.
 //   - lose inflicts the loss Mode if the product promises to survive it. Name is the store that is lost, if any.
