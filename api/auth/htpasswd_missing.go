@@ -129,7 +129,8 @@ func (p *htpasswdFile) loadRemovals() error {
 		err = json.Unmarshal(data, &p.savedRemovals)
 	}
 	if err != nil {
-		return fmt.Errorf("read %s: %w; if it is damaged, delete it after you have checked htpasswd for reused names", p.removalsPath, err)
+		return fmt.Errorf("read %s: %w; if it is damaged, remove the htpasswd lines that reuse a name, and then delete %[1]s",
+			p.removalsPath, err)
 	}
 	for subject, line := range p.savedRemovals {
 		p.pendingRemovals[subject] = pendingRemoval{line: line}

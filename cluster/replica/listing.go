@@ -60,6 +60,8 @@ type ListedLayer struct {
 
 	// suspect is true if the scrub has failed to read or repair the layer.
 	suspect bool
+	// keptFor is the ID of the oldest backup, if the layer is deleted and kept for it.
+	keptFor string
 }
 
 // ListCopies compares the layers that the local state has under storeName with the keys and sizes in the stores. It calls visit for

@@ -65,7 +65,7 @@ func listKept(ctx context.Context, ledger meta.Ledger, storeName string, stores 
 			}
 			for _, row := range rows {
 				if row.Stay.Backup != "" {
-					page = append(page, ListedLayer{Layer: paced.Layer{Key: row.Key, Size: row.GetSize()}})
+					page = append(page, ListedLayer{Layer: paced.Layer{Key: row.Key, Size: row.GetSize()}, keptFor: row.Stay.Backup})
 				}
 			}
 			return err

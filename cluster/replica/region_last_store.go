@@ -50,7 +50,7 @@ func (c *removalCheck) verifyLastStore(ctx context.Context, last, source RegionS
 		if _, equal := p.equal.Load(l.Key); equal {
 			return nil
 		}
-		err := c.compareKept(ctx, last, source, l.Layer)
+		err := c.compareKept(ctx, last, source, l)
 		if err == nil {
 			p.equal.Store(l.Key, true)
 		}
@@ -59,10 +59,14 @@ func (c *removalCheck) verifyLastStore(ctx context.Context, last, source RegionS
 }
 
 // expiryAdvice says how to end the need for a kept layer. A held backup also keeps the layers that were pushed after it.
-const expiryAdvice = "wait until those backups expire; a held backup does not, and needs `pontoon backup delete ID`"
+func expiryAdvice(kept ListedLayer) string {
+	return fmt.Sprintf("wait until those backups expire; if the oldest is held and you no longer need to restore it, "+
+		"run `pontoon backup delete %s`", kept.keptFor)
+}
 
 // compareKept returns an error if two stores have different copies of a kept layer. Only a backup has its digest.
-func (r *Regions) compareKept(ctx context.Context, last, source RegionStore, l paced.Layer) (err error) {
+func (r *Regions) compareKept(ctx context.Context, last, source RegionStore, kept ListedLayer) (err error) {
+	l := kept.Layer
 	if absent, err := isAbsent(ctx, source.Blobs, l); absent || err != nil {
 		return storeError(source.Region, err)
 	}
@@ -78,7 +82,7 @@ func (r *Regions) compareKept(ctx context.Context, last, source RegionStore, l p
 	if _, differs := errors.AsType[*paced.MismatchError](err); differs {
 		return fmt.Errorf("the regions %s and %s have different copies of %s, which older backups need: "+
 			"run `pontoon backup verify NAME --deep` with REGISTRY_CLUSTER_REGION=%[1]s and with REGISTRY_CLUSTER_REGION=%[2]s, "+
-			"and delete only a listed bad copy; otherwise "+expiryAdvice, last.Region, source.Region, l.Key)
+			"and delete only a listed bad copy; otherwise %[4]s", last.Region, source.Region, l.Key, expiryAdvice(kept))
 	}
 	if errors.Is(err, blobs.ErrNotFound) || errors.Is(err, blobs.ErrCorrupt) {
 		return storeError(last.Region, reader.CopyKey(ctx, last.Keys, source.Blobs, l))

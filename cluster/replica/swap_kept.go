@@ -6,7 +6,6 @@ import (
 	"fmt"
 
 	"github.com/pontoon-registry/pontoon/blobs"
-	"github.com/pontoon-registry/pontoon/blobs/paced"
 )
 
 // PrepareSwap is like CheckSwap, but also copies the deleted layers that backups need (REPLICA-8). The replica lacks those that
@@ -16,7 +15,7 @@ func (r *Replica) PrepareSwap(ctx context.Context) error {
 		return err
 	}
 	err := listKept(ctx, r.cfg.Ledger, r.cfg.PrimaryName, nil, func(l ListedLayer) error {
-		if err := r.copyKept(ctx, l.Layer); err != nil {
+		if err := r.copyKept(ctx, l); err != nil {
 			return fmt.Errorf("copy %s, which older backups need: %w", l.Key, err)
 		}
 		return nil
@@ -28,8 +27,8 @@ func (r *Replica) PrepareSwap(ctx context.Context) error {
 }
 
 // copyKept copies a kept layer if only the primary store has it.
-func (r *Replica) copyKept(ctx context.Context, l paced.Layer) (err error) {
-	from, to := r.cfg.Primary, r.cfg.Replica
+func (r *Replica) copyKept(ctx context.Context, kept ListedLayer) (err error) {
+	l, from, to := kept.Layer, r.cfg.Primary, r.cfg.Replica
 	if absent, err := isAbsent(ctx, to.Blobs, l); !absent || err != nil {
 		return err
 	}
@@ -41,7 +40,7 @@ func (r *Replica) copyKept(ctx context.Context, l paced.Layer) (err error) {
 	case errors.Is(err, blobs.ErrCorrupt), errors.Is(err, blobs.ErrNotFound):
 		return nil
 	case blobs.IsUnreadable(err):
-		return fmt.Errorf("%w; make it readable in the primary store, or %s", err, expiryAdvice)
+		return fmt.Errorf("%w; make it readable in the primary store, or %s", err, expiryAdvice(kept))
 	case err != nil:
 		return err
 	}

@@ -287,7 +287,8 @@ func (g *Collector) howToFree(holder gc.Holder) string {
 	case gc.HeldDelay:
 		return "deleted by the next cycle after gc.delay"
 	case gc.HeldBackup:
-		return "freed when the backups expire (backup.keep, backup.keepfor), or sooner with `pontoon gc run --expire-backups-before TIME`"
+		return "freed when the backups expire (backup.keep, backup.keepfor), " +
+			"or sooner with `pontoon gc run --expire-backups-before TIME`; a held backup never expires"
 	case gc.HeldEpoch:
 		return "run `pontoon gc take-ownership --delete-epoch EPOCH` if that cluster is permanently gone"
 	case gc.HeldLeftover:

@@ -136,8 +136,9 @@ func (r *Regions) addProblem(advice, format string, args ...any) {
 // checkProgress adds a problem if a filled store has fallen behind, or layers wait for the backups. A fill may take days.
 func (r *Regions) checkProgress(v *meta.View, row *metav1.RegionStore, now time.Time) error {
 	if now.Sub(time.Unix(0, row.GetChanged().GetWallTime())) > maxCopyDelay && v.ScanMustAwaitBackups(row) {
-		r.addProblem("finalize the upgrade, so that they are copied at once",
-			"some layers are not copied to the store of region %s until it has the backups and the audit archive", row.GetRegion())
+		r.addProblem("repair unusable stores and failed copies, or wait; `pontoon cluster finalize` lets the layers be copied first, "+
+			"but makes a rollback impossible",
+			"the fill of region %s waits for the backups and the audit archive before it copies its last layers", row.GetRegion())
 	}
 	if row.GetState() != metav1.RegionStoreState_REGION_STORE_STATE_FILLED {
 		return nil

@@ -155,7 +155,7 @@ func TestLayersThatWaitForTheBackupsAreReported(t *testing.T) {
 	f.change("a", "ADD")
 	f.change("b", "ADD")
 	f.check("acknowledged with one copy", 0, "")
-	f.check("acknowledged with one copy", time.Hour, "not copied to the store of region b")
+	f.check("acknowledged with one copy", time.Hour, "region b waits for the backups")
 	f.change("b", "SCAN")
 	f.check("acknowledged with one copy", time.Hour, "")
 }

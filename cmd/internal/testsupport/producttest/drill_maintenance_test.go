@@ -140,19 +140,6 @@ func (d *drill) awaitBulk(store string, want int) error {
 	return err
 }
 
-// giveUpBackups deletes the backups in files, which may be held, and expires the others.
-func (d *drill) giveUpBackups(ctx context.Context) error {
-	ids, err := d.backupFiles(ctx)
-	delete(ids, d.keptFile)
-	for _, id := range ids {
-		err = errors.Join(err, d.command(ctx, "backup delete "+id))
-	}
-	if err == nil {
-		_, err = expireBackups(ctx, d.call)
-	}
-	return err
-}
-
 // freeBulk follows runbooks/space.md. Backups must keep the unused layers in the primary store until they are deleted or expired.
 func (d *drill) freeBulk(ctx context.Context) error {
 	for _, delay := range []time.Duration{model.GCGrace, model.GCDelay} {
@@ -164,7 +151,14 @@ func (d *drill) freeBulk(ctx context.Context) error {
 	if err := d.awaitBulk(model.HomeRegion, bulkLayers); err != nil {
 		return err
 	}
-	if err := d.giveUpBackups(ctx); err != nil {
+	ids, err := d.backupFiles(ctx)
+	for _, id := range ids {
+		err = errors.Join(err, d.command(ctx, "backup delete "+id))
+	}
+	if err != nil {
+		return err
+	}
+	if _, err := expireBackups(ctx, d.call); err != nil {
 		return err
 	}
 	if err := d.command(ctx, "gc run --wait"); err != nil {

@@ -82,7 +82,7 @@ func (d *drill) verifyBackups(ctx context.Context) (map[string]backupReport, err
 }
 
 // differentCopies matches the problem of a removal that cannot tell which copy of a deleted layer is intact.
-var differentCopies = regexp.MustCompile(`regions (\S+) and (\S+) have different copies of (\S+), which older backups need`)
+var differentCopies = regexp.MustCompile(`regions (\S+) and (\S+) have different copies of (\S+), which .*backup delete (\w+)`)
 
 // removeAndDelete removes a region and deletes its store. It follows the advice of the status for different copies.
 func (d *drill) removeAndDelete(ctx context.Context, region string) error {
@@ -99,14 +99,15 @@ func (d *drill) removeAndDelete(ctx context.Context, region string) error {
 		if match == nil {
 			return err
 		}
-		if err := d.resolveDifferentCopies(ctx, match[3], match[1:3]); err != nil {
+		if err := d.resolveDifferentCopies(ctx, match[3], match[4], match[1:3]); err != nil {
 			return err
 		}
 	}
 }
 
-// resolveDifferentCopies deletes the copy that a verification names. If only the archived log needs the layer, it gives up the backups.
-func (d *drill) resolveDifferentCopies(ctx context.Context, key string, regions []string) error {
+// resolveDifferentCopies deletes the copy that a verification names. If only the archived log needs the layer, it expires the backups,
+// and deletes the oldest if that is a held file.
+func (d *drill) resolveDifferentCopies(ctx context.Context, key, oldestBackup string, regions []string) error {
 	defer d.site.Set("cluster.region", model.HomeRegion)
 	badCopy := regexp.MustCompile(`bad copy of ` + regexp.QuoteMeta(key) + ` in filesystem (\S+):`)
 	for _, region := range regions {
@@ -121,8 +122,17 @@ func (d *drill) resolveDifferentCopies(ctx context.Context, key string, regions 
 			}
 		}
 	}
-	if err := d.giveUpBackups(ctx); err != nil {
+	if _, err := expireBackups(ctx, d.call); err != nil {
 		return err
+	}
+	held, err := d.backupFiles(ctx)
+	if err != nil {
+		return err
+	}
+	for name, id := range held {
+		if id == oldestBackup && name != d.keptFile {
+			return errors.Join(d.command(ctx, "backup delete "+id), d.command(ctx, "gc run --wait"))
+		}
 	}
 	return d.command(ctx, "gc run --wait")
 }

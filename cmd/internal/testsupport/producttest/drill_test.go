@@ -34,7 +34,7 @@ type drill struct {
 	damages []string
 	// inflicted counts damages and losses, and withheld the losses for which the first check gave no promise.
 	inflicted, withheld map[string]int
-	// keptFile is the backup file that giveUpBackups does not delete, if any.
+	// keptFile is the backup file that a procedure must not delete, if any.
 	keptFile string
 }
 
