@@ -31,6 +31,7 @@ func (a *Regional) Run(ctx context.Context, k *Keeper, keys crypt.Keys) error {
 	var known []Region
 	var due time.Time
 	var backoff time.Duration
+	var awaited []string // the snapshots that the last comparison has skipped, unless it failed
 	health.Schedule(ctx, time.Time{}, time.Time{})
 	a.repaired = map[string]string{}
 	defer a.equal.Store(nil)
@@ -53,7 +54,14 @@ func (a *Regional) Run(ctx context.Context, k *Keeper, keys crypt.Keys) error {
 		health.Progress(ctx)
 		writing, err := a.equalize(ctx, k, keys, regions)
 		a.damaged.Store(errors.Is(err, errLatestDamaged))
-		if err != nil || writing {
+		if len(awaited) > 0 && !appeared { // Later snapshots are written to all regions, and may follow each other without a pause.
+			writing = slices.DeleteFunc(writing, func(id string) bool { return !slices.Contains(awaited, id) })
+		}
+		awaited = writing
+		if err != nil {
+			awaited = nil
+		}
+		if err != nil || len(writing) > 0 {
 			backoff = job.Backoff{Initial: retryInitial, Max: retryMax}.Next(backoff)
 			due = time.Now().Add(backoff)
 		} else {
@@ -96,15 +104,15 @@ func containsAll(set, regions []Region) bool {
 	return !slices.ContainsFunc(regions, func(r Region) bool { return !slices.ContainsFunc(set, r.is) })
 }
 
-// equalize copies the objects that the nearest writable region lacks to it, and then its objects to the others. writing is true
-// if it has skipped a snapshot that is still being written.
-func (a *Regional) equalize(ctx context.Context, k *Keeper, keys crypt.Keys, regions []Region) (writing bool, err error) {
+// equalize copies the objects that the nearest writable region lacks to it, and then its objects to the others. writing has the
+// IDs of the snapshots that it has skipped, because they are still being written.
+func (a *Regional) equalize(ctx context.Context, k *Keeper, keys crypt.Keys, regions []Region) (writing []string, err error) {
 	if len(regions) < 2 {
-		return false, nil
+		return nil, nil
 	}
 	s, err := k.readState(ctx, meta.Read{})
 	if err != nil {
-		return false, err
+		return nil, err
 	}
 	targets := writable(regions)
 	hub, others := targets[0], targets[1:]
@@ -133,9 +141,11 @@ func (a *Regional) equalize(ctx context.Context, k *Keeper, keys crypt.Keys, reg
 		errs = append(errs, a.call(ctx, r, func(ctx context.Context) error { return transfer(ctx, r, hub) }))
 	}
 	errs = append(errs, a.callAll(ctx, others, func(ctx context.Context, r Region) error { return transfer(ctx, hub, r) })...)
-	writing = slices.ContainsFunc(s.rows, func(b meta.BackupItem) bool {
-		return b.GetPlace() == PlaceArchive && b.GetState() == metav1.BackupState_BACKUP_STATE_OPEN
-	})
+	for _, b := range s.rows {
+		if b.GetPlace() == PlaceArchive && b.GetState() == metav1.BackupState_BACKUP_STATE_OPEN {
+			writing = append(writing, b.ID)
+		}
+	}
 	err = errors.Join(errs...)
 	if damaged := damage.Load(); err == nil && damaged != nil {
 		err = *damaged

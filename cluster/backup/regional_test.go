@@ -203,6 +203,41 @@ func TestCopiesArePendingUntilAReturningRegionHasCaughtUp(t *testing.T) {
 	})
 }
 
+func TestCopiesDoNotWaitForABackupThatStartsAfterARegionHasReturned(t *testing.T) {
+	withRegions(t, func(t *testing.T, f *regionalFixture) {
+		startBackup := func() (finish func()) {
+			release := make(chan struct{})
+			f.regions[0].faults.Set(blobstest.Fault{Action: "put", Wait: release})
+			_, err := f.keeper.Request(t.Context(), nil, false)
+			f.check(err)
+			time.Sleep(2 * pollInterval)
+			return func() {
+				f.regions[0].faults.Set()
+				close(release)
+				synctest.Wait()
+			}
+		}
+		f.regions[2].down.Store(true)
+		finish := startBackup()
+		f.regions[2].down.Store(false)
+		time.Sleep(2 * pollInterval)
+		if !f.Pending(t.Context()) {
+			t.Error("no copies are pending, but a region lacks the running backup")
+		}
+		finish()
+		first := (&backupState{rows: f.rows()}).latest().GetName()
+		finish = startBackup()
+		defer finish()
+		time.Sleep(2 * retryInitial)
+		if f.Pending(t.Context()) {
+			t.Error("copies are pending because of the second backup")
+		}
+		if got, want := f.names(f.regions[2].store, first), f.names(f.regions[0].store, first); !slices.Equal(got, want) {
+			t.Errorf("the returned region has %q of the first backup, expected %q", got, want)
+		}
+	})
+}
+
 // unreadableArchive cannot read the object with the given name, if that is set.
 type unreadableArchive struct {
 	blobs.Archive
