@@ -40,7 +40,9 @@ type Regional struct {
 	// CompleteListings makes List fail if any available region fails. A restore would otherwise miss the newest backup.
 	CompleteListings bool
 
-	// missed is set when a write has failed in an available region.
+	// known holds the regions that Run has last found available. It is nil unless Run is running.
+	known atomic.Pointer[[]Region]
+	// missed is set when a write has failed in an available region, or has omitted a known one.
 	missed atomic.Bool
 	// auditCopied is true if all audit segments of this node are known to be in a second region.
 	auditCopied atomic.Bool
@@ -104,6 +106,9 @@ func (a *Regional) callAll(ctx context.Context, regions []Region, fn func(contex
 // Put implements blobs.Archive. The nearest region that accepts writes decides whether the object exists.
 func (a *Regional) Put(ctx context.Context, name string, body []byte) error {
 	regions := writable(a.Available(ctx))
+	if known := a.known.Load(); known != nil && !containsAll(regions, writable(*known)) { // Run does not notice that during a comparison.
+		defer a.missed.Store(true)
+	}
 	var failed error
 	for i, r := range regions {
 		err := a.call(ctx, r, func(ctx context.Context) error { return r.Archive.Put(ctx, name, body) })

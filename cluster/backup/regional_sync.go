@@ -28,19 +28,20 @@ const (
 // Run is the leader job that copies the backups of k and the archived audit log to the regions that lack them. It compares the
 // regions at its start, when one becomes available, after a failed write, and every hour. It returns when ctx is canceled.
 func (a *Regional) Run(ctx context.Context, k *Keeper, keys crypt.Keys) error {
-	var known []Region
 	var due time.Time
 	var backoff time.Duration
-	var awaited []string // the snapshots that the last comparison has skipped, unless it failed
+	var awaited []string // the skipped snapshots for which the comparison is repeated; empty after a failure
 	health.Schedule(ctx, time.Time{}, time.Time{})
 	a.repaired = map[string]string{}
+	a.known.Store(&[]Region{})
+	defer a.known.Store(nil)
 	defer a.equal.Store(nil)
 	defer a.damaged.Store(false)
 	for pace.Wait(ctx, pollInterval) {
 		regions := a.Available(ctx)
-		appeared := !containsAll(known, regions)
+		appeared := !containsAll(*a.known.Load(), regions)
 		missed := backoff == 0 && a.missed.Swap(false)
-		known = regions
+		a.known.Store(&regions)
 		if !appeared && !missed && time.Now().Before(due) {
 			if backoff == 0 {
 				a.equal.Store(&regions)

@@ -238,6 +238,30 @@ func TestCopiesDoNotWaitForABackupThatStartsAfterARegionHasReturned(t *testing.T
 	})
 }
 
+func TestAWriteThatOmitsARegionDuringAComparisonIsRepeated(t *testing.T) {
+	withRegions(t, func(t *testing.T, f *regionalFixture) {
+		release := make(chan struct{})
+		f.regions[1].down.Store(true)
+		time.Sleep(2 * pollInterval)
+		f.regions[1].faults.Set(blobstest.Fault{Action: "list", Wait: release})
+		f.regions[1].down.Store(false)
+		time.Sleep(2 * pollInterval)
+
+		f.regions[2].down.Store(true)
+		f.check(f.Put(t.Context(), "x-y/omitted", []byte("a")))
+		f.regions[2].down.Store(false)
+		f.regions[1].faults.Set()
+		close(release)
+		synctest.Wait()
+
+		f.check(f.regions[0].store.Put(t.Context(), objectname.AuditPrefix+"late", []byte("b"))) // Only another comparison copies it.
+		time.Sleep(3 * pollInterval)
+		if got := f.names(f.regions[2].store, objectname.AuditPrefix); len(got) != 1 {
+			t.Errorf("the regions were not compared again: the omitted region has %q", got)
+		}
+	})
+}
+
 // unreadableArchive cannot read the object with the given name, if that is set.
 type unreadableArchive struct {
 	blobs.Archive

@@ -60,8 +60,8 @@ func (c *removalCheck) verifyLastStore(ctx context.Context, last, source RegionS
 
 // expiryAdvice says how to end the need for a kept layer. A held backup also keeps the layers that were pushed after it.
 func expiryAdvice(kept ListedLayer) string {
-	return fmt.Sprintf("wait until those backups expire; if the oldest is held and you no longer need to restore it, "+
-		"run `pontoon backup delete %s`", kept.keptFor)
+	return fmt.Sprintf("wait until those backups expire; the oldest is %s: if `pontoon backup list` shows it as held, "+
+		"and you no longer need to restore it, run `pontoon backup delete %[1]s`", kept.keptFor)
 }
 
 // compareKept returns an error if two stores have different copies of a kept layer. Only a backup has its digest.
