@@ -106,9 +106,7 @@ func (a *Regional) callAll(ctx context.Context, regions []Region, fn func(contex
 // Put implements blobs.Archive. The nearest region that accepts writes decides whether the object exists.
 func (a *Regional) Put(ctx context.Context, name string, body []byte) error {
 	regions := writable(a.Available(ctx))
-	if known := a.known.Load(); known != nil && !containsAll(regions, writable(*known)) { // Run does not notice that during a comparison.
-		defer a.missed.Store(true)
-	}
+	defer a.noteOmitted(regions)
 	var failed error
 	for i, r := range regions {
 		err := a.call(ctx, r, func(ctx context.Context) error { return r.Archive.Put(ctx, name, body) })
@@ -128,6 +126,14 @@ func (a *Regional) Put(ctx context.Context, name string, body []byte) error {
 		return nil
 	}
 	return cmp.Or(failed, errNoRegion)
+}
+
+// noteOmitted requests a comparison if a finished write has omitted a known region. That region may have been unavailable only during
+// a comparison, or have returned during the write. A region that Run finds later starts a comparison anyway.
+func (a *Regional) noteOmitted(targets []Region) {
+	if known := a.known.Load(); known != nil && !containsAll(targets, writable(*known)) {
+		a.missed.Store(true)
+	}
 }
 
 // putCopies writes an object to further regions, and reports whether any of them has it.

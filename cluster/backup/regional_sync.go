@@ -26,7 +26,8 @@ const (
 )
 
 // Run is the leader job that copies the backups of k and the archived audit log to the regions that lack them. It compares the
-// regions at its start, when one becomes available, after a failed write, and every hour. It returns when ctx is canceled.
+// regions at its start, when one becomes available, after a write has failed in one or omitted one, and every hour. It returns when
+// ctx is canceled.
 func (a *Regional) Run(ctx context.Context, k *Keeper, keys crypt.Keys) error {
 	var due time.Time
 	var backoff time.Duration
@@ -40,7 +41,7 @@ func (a *Regional) Run(ctx context.Context, k *Keeper, keys crypt.Keys) error {
 	for pace.Wait(ctx, pollInterval) {
 		regions := a.Available(ctx)
 		appeared := !containsAll(*a.known.Load(), regions)
-		missed := backoff == 0 && a.missed.Swap(false)
+		missed := backoff == 0 && a.missed.Load()
 		a.known.Store(&regions)
 		if !appeared && !missed && time.Now().Before(due) {
 			if backoff == 0 {
@@ -49,6 +50,9 @@ func (a *Regional) Run(ctx context.Context, k *Keeper, keys crypt.Keys) error {
 			continue
 		}
 		a.equal.Store(nil)
+		if missed { // after equal, so that Pending stays true
+			a.missed.Store(false)
+		}
 		if appeared {
 			a.damaged.Store(false) // The new region may lack other objects.
 		}
@@ -94,8 +98,11 @@ func (a *Regional) putAuditCopies(ctx context.Context, from Region, others []Reg
 
 // Pending reports whether an available region may lack objects that another has. It is true unless Run is running.
 func (a *Regional) Pending(ctx context.Context) bool {
+	if a.missed.Load() {
+		return true
+	}
 	equal := a.equal.Load()
-	return equal == nil || a.missed.Load() || !containsAll(*equal, a.Available(ctx))
+	return equal == nil || !containsAll(*equal, a.Available(ctx))
 }
 
 // Damaged reports whether copies are pending only because the latest backup is damaged. A verification replaces that backup.

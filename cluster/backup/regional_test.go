@@ -203,7 +203,7 @@ func TestCopiesArePendingUntilAReturningRegionHasCaughtUp(t *testing.T) {
 	})
 }
 
-func TestCopiesDoNotWaitForABackupThatStartsAfterARegionHasReturned(t *testing.T) {
+func TestCopiesFinishWhileBackupsFollowEachOther(t *testing.T) {
 	withRegions(t, func(t *testing.T, f *regionalFixture) {
 		startBackup := func() (finish func()) {
 			release := make(chan struct{})
@@ -218,6 +218,7 @@ func TestCopiesDoNotWaitForABackupThatStartsAfterARegionHasReturned(t *testing.T
 			}
 		}
 		f.regions[2].down.Store(true)
+		time.Sleep(2 * pollInterval)
 		finish := startBackup()
 		f.regions[2].down.Store(false)
 		time.Sleep(2 * pollInterval)
@@ -226,11 +227,14 @@ func TestCopiesDoNotWaitForABackupThatStartsAfterARegionHasReturned(t *testing.T
 		}
 		finish()
 		first := (&backupState{rows: f.rows()}).latest().GetName()
+		finish = startBackup() // The write that has omitted the region causes another comparison, which awaits this backup.
+		time.Sleep(3 * retryInitial)
+		finish()
 		finish = startBackup()
 		defer finish()
-		time.Sleep(2 * retryInitial)
+		time.Sleep(4 * retryInitial)
 		if f.Pending(t.Context()) {
-			t.Error("copies are pending because of the second backup")
+			t.Error("copies are pending because of the third backup")
 		}
 		if got, want := f.names(f.regions[2].store, first), f.names(f.regions[0].store, first); !slices.Equal(got, want) {
 			t.Errorf("the returned region has %q of the first backup, expected %q", got, want)
@@ -238,7 +242,7 @@ func TestCopiesDoNotWaitForABackupThatStartsAfterARegionHasReturned(t *testing.T
 	})
 }
 
-func TestAWriteThatOmitsARegionDuringAComparisonIsRepeated(t *testing.T) {
+func TestAWriteThatOmitsARegionDuringAComparisonStartsAnother(t *testing.T) {
 	withRegions(t, func(t *testing.T, f *regionalFixture) {
 		release := make(chan struct{})
 		f.regions[1].down.Store(true)
@@ -258,6 +262,27 @@ func TestAWriteThatOmitsARegionDuringAComparisonIsRepeated(t *testing.T) {
 		time.Sleep(3 * pollInterval)
 		if got := f.names(f.regions[2].store, objectname.AuditPrefix); len(got) != 1 {
 			t.Errorf("the regions were not compared again: the omitted region has %q", got)
+		}
+	})
+}
+
+func TestARegionThatReturnsDuringAWriteGetsTheFile(t *testing.T) {
+	withRegions(t, func(t *testing.T, f *regionalFixture) {
+		release := make(chan struct{})
+		f.regions[2].down.Store(true)
+		time.Sleep(2 * pollInterval)
+		f.regions[0].faults.Set(blobstest.Fault{Action: "put", Wait: release})
+		var write sync.WaitGroup
+		write.Go(func() { f.check(f.Put(t.Context(), objectname.AuditPrefix+"slow", []byte("a"))) })
+		synctest.Wait()
+		f.regions[2].down.Store(false)
+		time.Sleep(3 * pollInterval)
+		f.regions[0].faults.Set()
+		close(release)
+		write.Wait()
+		time.Sleep(3 * pollInterval)
+		if got := f.names(f.regions[2].store, objectname.AuditPrefix); len(got) != 1 {
+			t.Errorf("the returned region has the audit segments %q", got)
 		}
 	})
 }
