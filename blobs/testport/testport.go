@@ -9,6 +9,7 @@ import (
 	"math/rand/v2"
 	"net"
 	"net/netip"
+	"os"
 	"strconv"
 	"sync"
 	"syscall"
@@ -61,8 +62,16 @@ func Borrow(t testing.TB) string {
 	return addr
 }
 
+// finishPidfdCheck makes package os test for pidfd support now. That test runs once, and starts a child without syscall.ForkLock.
+var finishPidfdCheck = sync.OnceFunc(func() {
+	if self, err := os.FindProcess(os.Getpid()); err == nil {
+		_ = self.Release()
+	}
+})
+
 // canBind reports whether a socket of the given type can be bound to port.
 func canBind(socketType, port int) bool {
+	finishPidfdCheck()
 	syscall.ForkLock.RLock() // no child process may inherit the socket
 	defer syscall.ForkLock.RUnlock()
 	fd, err := syscall.Socket(syscall.AF_INET, socketType, 0)
