@@ -172,8 +172,9 @@ func (s *consoleCluster) comparesSizes(u *consoleUser) {
 	expect("Tagged", du.Total.Size-held["untagged"])
 	expect("Untagged", held["untagged"])
 	expect("In the trash", held["trash"])
-	expect("Awaiting deletion", held["grace"])
-	expect("Total:", du.Total.Size+du.Total.Trash+held["grace"])
+	pending := held["grace"] + held["delay"] + held["backup"] // A layer that was uploaded twice leaves a copy that is marked for deletion.
+	expect("Awaiting deletion", pending)
+	expect("Total:", du.Total.Size+du.Total.Trash+pending)
 	u.expectText("Storage by day")
 	expect("Layers without an image", held["grace"])
 	u.checkPage("storage")
