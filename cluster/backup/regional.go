@@ -42,7 +42,7 @@ type Regional struct {
 
 	// known holds the regions that Run has last found available. It is nil unless Run is running.
 	known atomic.Pointer[[]Region]
-	// missed is set when a write has failed in an available region, or has omitted a known one.
+	// missed is set when a write has ended that may not have reached every available or known region.
 	missed atomic.Bool
 	// auditCopied is true if all audit segments of this node are known to be in a second region.
 	auditCopied atomic.Bool
@@ -106,34 +106,41 @@ func (a *Regional) callAll(ctx context.Context, regions []Region, fn func(contex
 // Put implements blobs.Archive. The nearest region that accepts writes decides whether the object exists.
 func (a *Regional) Put(ctx context.Context, name string, body []byte) error {
 	regions := writable(a.Available(ctx))
-	defer a.noteOmitted(regions)
+	isAudit := strings.HasPrefix(name, objectname.AuditPrefix)
 	var failed error
+	defer func() { // A comparison that starts before the write has ended may not find the object.
+		if failed != nil || a.omitsKnownRegion(regions) {
+			a.missed.Store(true)
+		}
+	}()
 	for i, r := range regions {
 		err := a.call(ctx, r, func(ctx context.Context) error { return r.Archive.Put(ctx, name, body) })
-		if errors.Is(err, blobs.ErrExists) {
-			return err
+		if errors.Is(err, blobs.ErrExists) { // An interrupted attempt may have written only this region.
+			failed = err
+			break
 		}
 		if err != nil {
-			a.missed.Store(true)
 			failed = errors.Join(failed, err)
 			continue
 		}
-		if strings.HasPrefix(name, objectname.AuditPrefix) {
+		if isAudit {
 			a.putAuditCopies(ctx, r, regions[i+1:], name, body)
 		} else {
 			a.putCopies(ctx, regions[i+1:], name, body)
 		}
 		return nil
 	}
+	if isAudit {
+		a.auditCopied.Store(false)
+	}
 	return cmp.Or(failed, errNoRegion)
 }
 
-// noteOmitted requests a comparison if a finished write has omitted a known region. That region may have been unavailable only during
-// a comparison, or have returned during the write. A region that Run finds later starts a comparison anyway.
-func (a *Regional) noteOmitted(targets []Region) {
-	if known := a.known.Load(); known != nil && !containsAll(targets, writable(*known)) {
-		a.missed.Store(true)
-	}
+// omitsKnownRegion reports whether Run regards a region as writable that is not among targets. Run does not poll while it compares,
+// so it may not notice a short outage. The region may also have returned during the write, and have been compared too early.
+func (a *Regional) omitsKnownRegion(targets []Region) bool {
+	known := a.known.Load()
+	return known != nil && !containsAll(targets, writable(*known))
 }
 
 // putCopies writes an object to further regions, and reports whether any of them has it.

@@ -26,8 +26,8 @@ const (
 )
 
 // Run is the leader job that copies the backups of k and the archived audit log to the regions that lack them. It compares the
-// regions at its start, when one becomes available, after a write has failed in one or omitted one, and every hour. It returns when
-// ctx is canceled.
+// regions at its start, when a region becomes available, after a write that may have missed a region, and every hour. It returns
+// when ctx is canceled.
 func (a *Regional) Run(ctx context.Context, k *Keeper, keys crypt.Keys) error {
 	var due time.Time
 	var backoff time.Duration

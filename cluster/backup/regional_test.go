@@ -287,6 +287,55 @@ func TestARegionThatReturnsDuringAWriteGetsTheFile(t *testing.T) {
 	})
 }
 
+func TestARegionThatFailsEarlyInASlowWriteGetsTheFile(t *testing.T) {
+	withRegions(t, func(t *testing.T, f *regionalFixture) {
+		release := make(chan struct{})
+		f.regions[0].faults.Set(blobstest.Fault{Action: "put", N: 1, Before: blobs.ErrNoRoom})
+		f.regions[1].faults.Set(blobstest.Fault{Action: "put", Wait: release})
+		var write sync.WaitGroup
+		write.Go(func() { f.check(f.Put(t.Context(), objectname.AuditPrefix+"slow", []byte("a"))) })
+		time.Sleep(3 * pollInterval)
+		close(release)
+		write.Wait()
+		time.Sleep(3 * pollInterval)
+		if got := f.names(f.regions[0].store, objectname.AuditPrefix); len(got) != 1 {
+			t.Errorf("the first region has the audit segments %q", got)
+		}
+	})
+}
+
+// putAgain repeats the write of an object that an interrupted attempt has left in the nearest region.
+func (f *regionalFixture) putAgain(archive *Regional, name string) {
+	f.t.Helper()
+	f.check(f.regions[0].store.Put(f.t.Context(), name, []byte("a")))
+	if err := archive.Put(f.t.Context(), name, []byte("a")); !errors.Is(err, blobs.ErrExists) {
+		f.t.Fatalf("the repeated write returned %v", err)
+	}
+}
+
+func TestTheFileOfARepeatedWriteReachesAllRegions(t *testing.T) {
+	withRegions(t, func(t *testing.T, f *regionalFixture) {
+		f.putAgain(f.Regional, objectname.AuditPrefix+"repeated")
+		time.Sleep(3 * pollInterval)
+		if got := f.names(f.regions[2].store, objectname.AuditPrefix); len(got) != 1 {
+			t.Errorf("the last region has the audit segments %q", got)
+		}
+	})
+}
+
+func TestAFollowersRepeatedWriteLeavesNoGapInItsAuditLog(t *testing.T) {
+	withRegions(t, func(t *testing.T, f *regionalFixture) {
+		const folder = objectname.AuditPrefix + "follower/"
+		follower := &Regional{Logger: newTestLogger(), Available: f.available}
+		f.check(follower.Put(t.Context(), folder+"1", []byte("a")))
+		f.putAgain(follower, folder+"2")
+		f.check(follower.Put(t.Context(), folder+"3", []byte("a")))
+		if got := f.names(f.regions[1].store, folder); len(got) != 3 {
+			t.Errorf("the second region has the audit segments %q", got)
+		}
+	})
+}
+
 // unreadableArchive cannot read the object with the given name, if that is set.
 type unreadableArchive struct {
 	blobs.Archive
