@@ -172,7 +172,8 @@ func (s *consoleCluster) comparesSizes(u *consoleUser) {
 	expect("Tagged", du.Total.Size-held["untagged"])
 	expect("Untagged", held["untagged"])
 	expect("In the trash", held["trash"])
-	pending := held["grace"] + held["delay"] + held["backup"] // A layer that was uploaded twice leaves a copy that is marked for deletion.
+	// A layer that was uploaded twice leaves a copy that is marked for deletion. The deletion delay or a backup then holds it.
+	pending := held["grace"] + held["delay"] + held["backup"]
 	expect("Awaiting deletion", pending)
 	expect("Total:", du.Total.Size+du.Total.Trash+pending)
 	u.expectText("Storage by day")
