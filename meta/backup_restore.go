@@ -311,7 +311,8 @@ func (r *restorer) rewriteTombstones(newest *rows, rules *policy.Rules) {
 	eachMissing := func(in byte, fn func(repository, tag string, value []byte)) {
 		newest.scan(prefixKey(nil, in), nil, func(k, value []byte) bool {
 			repository, rest := cutName(k[1:])
-			if tag, _ := cutName(rest); (in == rangeTombstone || isMoveProtected(rules, repository, tag)) && r.tag(repository, tag) == nil {
+			tag, _ := cutName(rest)
+			if (in == rangeTombstone || isMoveProtected(rules, repository, tag)) && !r.servesTag(repository, tag) {
 				fn(repository, tag, value)
 			}
 			return r.err == nil

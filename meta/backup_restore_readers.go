@@ -1,6 +1,7 @@
 package meta
 
 import (
+	"bytes"
 	"errors"
 	"slices"
 
@@ -59,7 +60,7 @@ func withoutReaders(principals, known []string) []string {
 
 func (r *rows) hasManifestMissingIn(other *rows, repository string) (missing bool) {
 	r.scan(nameKey(nil, rangeManifest, repository), nil, func(key, _ []byte) bool {
-		missing = !other.has(key)
+		missing = !other.has(bytes.Clone(key)) // has keeps the key as its buffer
 		return !missing
 	})
 	return missing

@@ -51,7 +51,8 @@ type rows struct {
 	err error
 	// decoder hides the fields that are newer than the cluster version.
 	decoder compat.Decoder
-	// key and val are reused buffers. A key built in key is valid until the next lookup.
+	// key and val are reused buffers. A key built in key is valid until the next lookup. So is any key that is passed to read, has,
+	// or a change's put, putEmpty or del, because they keep it as the buffer.
 	key, val []byte
 	// cache serves lookup with the rows at cacheIndex. It is nil except in Views.
 	cache      *rowCache

@@ -228,6 +228,19 @@ func (r renamer) inherit(tag, former string, content tagContent) {
 	}
 }
 
+// servesTag reports whether a tag exists outside the hidden copies of renames. Only such a tag replaces a tombstone.
+func (r *rows) servesTag(repository, tag string) bool {
+	return r.tag(repository, tag) != nil && !HiddenByRename(r.repository(repository))
+}
+
+// endTombstone deletes the tombstone of a tag that the new name serves, as a push does. It must follow the switch, because a rename
+// that is undone keeps the tombstones.
+func (r renamer) endTombstone(tag string) {
+	if r.tx.tracksRenames() && r.tx.has(tombstoneKey(r.to, tag)) && r.tx.servesTag(r.to, tag) {
+		r.tx.del(tombstoneKey(r.to, tag))
+	}
+}
+
 func (r renamer) copyTombstone(key, value []byte) (int, error) {
 	_, tag, _ := cutTagKey(key)
 	row := &metav1.Tombstone{}

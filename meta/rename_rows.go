@@ -308,6 +308,7 @@ func (r renamer) deleteTag(key, value []byte) (int, error) {
 	r.tx.decode(key, value, row)
 	if repository == r.from {
 		r.tx.putTombstone(repository, tag, Digest(row.GetDigest()))
+		r.endTombstone(tag)
 	}
 	r.tx.replaceTag(repository, tag, row, nil)
 	r.tx.del(taggedKey(nil, repository, Digest(row.GetDigest()), tag))
