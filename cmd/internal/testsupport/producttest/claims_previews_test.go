@@ -80,6 +80,7 @@ func (c claimCall) checkAnnounced(ctx context.Context, before pullResults, previ
 }
 
 func (c claimCall) changePolicy(ctx context.Context) error {
+	defer c.pausePushRule(ctx)()
 	before := c.readerPulls(ctx)
 	preview, err := c.previewPolicy(ctx)
 	if err != nil {
@@ -135,6 +136,7 @@ func gitObjects(op model.Op) []*adminv1.Object {
 
 // applyFiles applies gitObjects, and prunes the objects of earlier calls.
 func (c claimCall) applyFiles(ctx context.Context) error {
+	defer c.pausePushRule(ctx)()
 	before := c.readerPulls(ctx)
 	objects := site.API(c.client, adminv1connect.NewObjectServiceClient)
 	req := &adminv1.ApplyObjectsRequest{Objects: gitObjects(c.Op), Prune: true, TakeOver: true, SkipConflicts: true, DryRun: true}

@@ -79,6 +79,23 @@ func (c claimCall) steerPullRule(ctx context.Context, steering metav1.Steering) 
 	return err
 }
 
+// pausePushRule pauses the push rule during an operation at its target. A new policy there can admit a tag that the rule is
+// retrying, and no preview can announce that push.
+func (c claimCall) pausePushRule(ctx context.Context) (resume func()) {
+	route := replicationRoutes["push"]
+	if c.Site != route.targetSite || !c.rules["push"].GetEvents() {
+		return func() {}
+	}
+	steer := func(steering metav1.Steering) {
+		source := c.as(model.Operator, route.sourceSite, "")
+		_, err := source.mirrors().SteerMirror(ctx, &adminv1.SteerMirrorRequest{Name: route.name, Steering: steering})
+		c.checkRead(err)
+		awaitJobs()
+	}
+	steer(metav1.Steering_STEERING_PAUSE)
+	return func() { steer(metav1.Steering_STEERING_RESUME) }
+}
+
 func (c claimCall) replicate(ctx context.Context) error {
 	if c.rules[c.Name] == nil {
 		return errors.New("the rule does not exist")
