@@ -305,7 +305,7 @@ func (r *restorer) recordProjectProxies(newest *rows, rules *policy.Rules) {
 
 // rewriteTombstones prevents a restore from bypassing a tag protection (META-10). Clients have seen the tags of the
 // newest state, so a tag that the restored state lacks counts as deleted, and pushing other content under its name counts
-// as a move. A restored tag has no tombstone, and points to its old digest.
+// as a move. A restored tag has no tombstone, and points to its old digest. A tag in the hidden copy of a rename counts as missing.
 func (r *restorer) rewriteTombstones(newest *rows, rules *policy.Rules) {
 	r.drop(rangeTombstone)
 	eachMissing := func(in byte, fn func(repository, tag string, value []byte)) {
@@ -322,6 +322,9 @@ func (r *restorer) rewriteTombstones(newest *rows, rules *policy.Rules) {
 		r.set(tombstoneKey(repository, tag), bytes.Clone(value))
 	})
 	eachMissing(rangeTag, func(repository, tag string, _ []byte) {
+		if row := newest.repository(repository); HiddenByRename(row) && row.GetRenaming() != repository {
+			return // No client has seen the target of this rename.
+		}
 		d := newest.tag(repository, tag).GetDigest()
 		r.put(tombstoneKey(repository, tag), &metav1.Tombstone{Digest: d, MediaType: newest.manifest(repository, Digest(d)).GetMediaType()})
 	})

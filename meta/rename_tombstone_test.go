@@ -50,3 +50,16 @@ func TestARestoreKeepsTheTombstoneUnderAHiddenCopy(t *testing.T) {
 	s.undoRenameBack("b/new", "a/old")
 	s.reject("immutable", "put repo=a/old digest=@other tags=v1")
 }
+
+func TestARestoreMakesNoTombstoneForATagThatWasNeverServed(t *testing.T) {
+	s := smallRepository(t, NewestVersion)
+	s.accept("protect name=releases repos=b/** tags=v* move=nobody")
+	earlier := s.backup()
+	s.copyV1("a/old", "b/new")
+	s.restoredFrom(earlier, s.backup()).accept("put repo=b/new digest=@other tags=v1")
+
+	s = s.restoredFrom(s.backup(), s.backup())
+	s.accept(`cancel_rename {from: "a/old"}`)
+	s.finishRename("b/new")
+	s.accept("put repo=b/new digest=@other tags=v1")
+}
