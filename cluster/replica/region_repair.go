@@ -100,7 +100,27 @@ func (r *Regions) dropCopies(ctx context.Context, id uint64, layers ...paced.Lay
 	for _, l := range layers {
 		note.Damaged = append(note.Damaged, copyOf(l)...)
 	}
-	return r.note(ctx, note)
+	if err := r.note(ctx, note); err != nil {
+		return err
+	}
+	return r.recordRepaired(ctx, id, store, layers)
+}
+
+// recordRepaired records the dropped copies that are intact (REGION-10). Another job may have replaced them since the caller's check.
+// The copiers would notice that only while they can reach the layer in another store.
+func (r *Regions) recordRepaired(ctx context.Context, id uint64, store *watchedStore, layers []paced.Layer) error {
+	var checks errgroup.Group
+	checks.SetLimit(concurrentStats)
+	for _, l := range layers {
+		checks.Go(func() error {
+			health.Progress(ctx)
+			if intact := store.limited.Verify(ctx, store.Blobs, l) == nil; intact {
+				return r.note(ctx, &metav1.NoteRegionCopies{Store: id, Copied: copyOf(l)})
+			}
+			return nil
+		})
+	}
+	return checks.Wait()
 }
 
 // recoverLostLayers records a store's intact copies of the layers that have no recorded copy. A store that was declared lost may

@@ -139,6 +139,42 @@ func TestDamagedRegionalCopiesAreReplaced(t *testing.T) {
 	})
 }
 
+// REGION-10: a scrub reports a copy only after it has read the other stores, so another job can repair the copy in between.
+func TestALateReportDoesNotDropARepairedCopy(t *testing.T) {
+	for _, order := range []string{"the report comes first", "the loss is declared first"} {
+		t.Run(order, func(t *testing.T) {
+			withRegions(t, testTransit, "eu1", func(t *testing.T, c *testRegions) {
+				repaired, damaged := c.push(10), c.push(10)
+				c.addAll()
+				c.damage(c.regions["eu"].testStore, damaged)
+				c.damage(c.regions["us"].testStore, damaged)
+				c.regions["ap"].silent.Store(true)
+				time.Sleep(untilCopied)
+				report := func() {
+					for _, region := range []string{"eu", "us"} {
+						id := c.stores().Named(region).GetId()
+						check(t, c.nodes["eu1"].NoteDamaged(t.Context(), id, repaired.Layer))
+						check(t, c.nodes["eu1"].NoteDamaged(t.Context(), id, damaged.Layer))
+					}
+				}
+				const declareLost = `change_region_store {region: "ap" step: REGION_STORE_STEP_LOSE}`
+				if order == "the report comes first" {
+					report()
+					c.must(declareLost)
+				} else {
+					c.must(declareLost)
+					report()
+				}
+				time.Sleep(untilCopied)
+				c.expectIn("eu us", repaired)
+				if !c.isLost(damaged) {
+					t.Error("a damaged copy is still recorded")
+				}
+			})
+		})
+	}
+}
+
 func TestRegionalStoresAreFilledRefilledAndRemoved(t *testing.T) {
 	withRegions(t, testTransit, "eu1 us1 us2", func(t *testing.T, c *testRegions) { // ap has no node.
 		layers, imported := c.pushMany(pageSize+20), c.importInPlace(newLayer(10))
