@@ -63,3 +63,14 @@ func TestARestoreMakesNoTombstoneForATagThatWasNeverServed(t *testing.T) {
 	s.finishRename("b/new")
 	s.accept("put repo=b/new digest=@other tags=v1")
 }
+
+// META-24
+func TestARestoreKeepsATagProtectedUnderTheSourceOfAnUnfinishedRename(t *testing.T) {
+	s := smallRepository(t, NewestVersion)
+	s.accept("protect name=releases repos=a/** tags=v* move=nobody")
+	earlier := s.backup()
+	s.accept(`put repo=a/old digest=@m tags=v9
+		start_rename {from: "a/old" repository: "b/new"}
+		continue_rename {from: "a/old" repository: "b/new" limit: 100}`)
+	s.restoredFrom(earlier, s.backup()).reject("immutable", "put repo=a/old digest=@other tags=v9")
+}
