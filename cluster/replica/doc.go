@@ -50,7 +50,8 @@
 //   - REGION-9: from command version 12, a filled store awaits backups until all stores that accept layers are writable and have
 //     the backups, their layers and the audit archive. Before version 12, the last step of a fill's scan waits until the usable
 //     stores have them.
-//   - REGION-10: a node that drops the record of a copy then reads the copy, and records it again if it is intact.
+//   - REGION-10: a node that drops a copy after a listing or a failed pull reads it once more, and records it again if it is intact,
+//     unless the store is being removed.
 //
 // # Non-guarantees
 //

@@ -153,7 +153,7 @@ func (r *Regions) dropMissingCopies(ctx context.Context, s RegionStore, listing 
 		missing, err := r.findReplaceable(ctx, s, page, &listing)
 		unchecked = cmp.Or(unchecked, err)
 		if len(missing) > 0 {
-			if err := r.dropCopies(ctx, s.ID, missing...); err != nil {
+			if err := r.dropUnlessRepaired(ctx, s, missing...); err != nil {
 				return err
 			}
 			example = missing[0].Key

@@ -59,7 +59,7 @@ func (r *Regions) checkCopy(ctx context.Context, region, key string) error {
 	if err != nil || fault == paced.Intact {
 		return err
 	}
-	return r.NoteDamaged(ctx, l.holders[i].ID, l.Layer)
+	return r.dropUnlessRepaired(ctx, l.holders[i], l.Layer)
 }
 
 // replaceUnreadable starts to overwrite a copy if another is intact. The record stays, because other nodes may be able to read the copy.
@@ -100,22 +100,23 @@ func (r *Regions) dropCopies(ctx context.Context, id uint64, layers ...paced.Lay
 	for _, l := range layers {
 		note.Damaged = append(note.Damaged, copyOf(l)...)
 	}
-	if err := r.note(ctx, note); err != nil {
-		return err
-	}
-	return r.recordRepaired(ctx, id, store, layers)
+	return r.note(ctx, note)
 }
 
-// recordRepaired records the dropped copies that are intact (REGION-10). Another job may have replaced them since the caller's check.
-// The copiers would notice that only while they can reach the layer in another store.
-func (r *Regions) recordRepaired(ctx context.Context, id uint64, store *watchedStore, layers []paced.Layer) error {
+// dropUnlessRepaired drops copies that this node has found damaged, and then records those that are intact (REGION-10). Another job may
+// have replaced them in between, which the copiers would notice only while they can reach the layer in another store.
+func (r *Regions) dropUnlessRepaired(ctx context.Context, s RegionStore, layers ...paced.Layer) error {
+	if err := r.dropCopies(ctx, s.ID, layers...); err != nil {
+		return err
+	}
 	var checks errgroup.Group
 	checks.SetLimit(concurrentStats)
 	for _, l := range layers {
 		checks.Go(func() error {
 			health.Progress(ctx)
-			if intact := store.limited.Verify(ctx, store.Blobs, l) == nil; intact {
-				return r.note(ctx, &metav1.NoteRegionCopies{Store: id, Copied: copyOf(l)})
+			absent, _ := isAbsent(ctx, s.Blobs, l) // After an error, the read decides.
+			if intact := !absent && r.watched[s.Region].limited.Verify(ctx, s.Blobs, l) == nil; intact {
+				return r.note(ctx, &metav1.NoteRegionCopies{Store: s.ID, Copied: copyOf(l)})
 			}
 			return nil
 		})

@@ -139,7 +139,7 @@ func TestDamagedRegionalCopiesAreReplaced(t *testing.T) {
 	})
 }
 
-// REGION-10: a scrub reports a copy only after it has read the other stores, so another job can repair the copy in between.
+// REGION-10: a listing drops a copy only after it has checked the other stores, so another job can repair the copy in between.
 func TestALateReportDoesNotDropARepairedCopy(t *testing.T) {
 	for _, order := range []string{"the report comes first", "the loss is declared first"} {
 		t.Run(order, func(t *testing.T) {
@@ -151,10 +151,10 @@ func TestALateReportDoesNotDropARepairedCopy(t *testing.T) {
 				c.regions["ap"].silent.Store(true)
 				time.Sleep(untilCopied)
 				report := func() {
-					for _, region := range []string{"eu", "us"} {
-						id := c.stores().Named(region).GetId()
-						check(t, c.nodes["eu1"].NoteDamaged(t.Context(), id, repaired.Layer))
-						check(t, c.nodes["eu1"].NoteDamaged(t.Context(), id, damaged.Layer))
+					for _, s := range c.nodes["eu1"].Stores(t.Context()) {
+						if s.Region != "ap" {
+							check(t, c.nodes["eu1"].dropUnlessRepaired(t.Context(), s, repaired.Layer, damaged.Layer))
+						}
 					}
 				}
 				const declareLost = `change_region_store {region: "ap" step: REGION_STORE_STEP_LOSE}`
@@ -173,6 +173,23 @@ func TestALateReportDoesNotDropARepairedCopy(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestACopyWithExtraBytesIsReplaced(t *testing.T) {
+	withRegions(t, testTransit, "eu1 us1 us2", func(t *testing.T, c *testRegions) {
+		l := c.push(10)
+		c.addAll()
+		us := c.regions["us"].Store
+		c.write(us, l.Key, []byte(string(l.content)+"extra"))
+		time.Sleep(10 * time.Minute)
+		if size, err := us.Stat(t.Context(), l.Key); size != l.Size {
+			t.Errorf("the copy has %d bytes, want %d: %v", size, l.Size, err)
+		}
+		c.expectIn("eu us ap", l)
+		for _, node := range c.nodes {
+			check(t, node.Check(t.Context()))
+		}
+	})
 }
 
 func TestRegionalStoresAreFilledRefilledAndRemoved(t *testing.T) {

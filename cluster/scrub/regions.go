@@ -97,7 +97,9 @@ func (b *batch) checkRegions(ctx context.Context, l meta.ScrubLayer) error {
 		damaged := r.err == nil && r.fault != paced.Intact
 		replaceable := hasIntact && blobs.IsUnreadable(r.err) // The last copy may become readable again.
 		if damaged || replaceable {
-			r.err = b.dropCopy(ctx, l, r.store)
+			var repaired bool
+			repaired, r.err = b.dropUnlessRepaired(ctx, l, r.store)
+			hasIntact = hasIntact || repaired
 		}
 		if r.err != nil {
 			failed = errors.Join(failed, fmt.Errorf("region %s: %w", r.store.GetRegion(), r.err))
@@ -131,10 +133,31 @@ func (b *batch) checkRegions(ctx context.Context, l meta.ScrubLayer) error {
 	return nil
 }
 
-func (b *batch) dropCopy(ctx context.Context, l meta.ScrubLayer, store *metav1.RegionStore) error {
-	if current, err := b.isCurrent(ctx, l); err != nil || !current {
-		return err
+// dropUnlessRepaired drops a copy that was damaged, and reports whether it is intact by now. Another job can replace it at any time,
+// also during a read, so the copy is checked both before and after the drop (SCRUB-6).
+func (b *batch) dropUnlessRepaired(ctx context.Context, l meta.ScrubLayer, store *metav1.RegionStore) (repaired bool, _ error) {
+	isIntact := func() bool {
+		return slices.ContainsFunc(b.readCopies(ctx, l, []*metav1.RegionStore{store}), copyResult.isIntact)
 	}
+	if isIntact() {
+		return true, nil
+	}
+	if current, err := b.isCurrent(ctx, l); err != nil || !current {
+		return false, err
+	}
+	if err := b.dropCopy(ctx, l, store); err != nil || !isIntact() {
+		return false, err
+	}
+	return true, b.recordCopy(ctx, l, store)
+}
+
+func (b *batch) recordCopy(ctx context.Context, l meta.ScrubLayer, store *metav1.RegionStore) error {
+	found := &metav1.ReplicaCopy{Digest: l.Digest.Bytes(), Store: l.GetStore(), Key: l.GetKey()}
+	note := &metav1.NoteRegionCopies{Store: store.GetId(), Copied: []*metav1.ReplicaCopy{found}}
+	return b.propose(ctx, &metav1.Command{Kind: &metav1.Command_NoteRegionCopies{NoteRegionCopies: note}})
+}
+
+func (b *batch) dropCopy(ctx context.Context, l meta.ScrubLayer, store *metav1.RegionStore) error {
 	if err := b.cfg.Regions.NoteDamaged(ctx, store.GetId(), layerAt(l.GetKey(), l)); err != nil {
 		return err
 	}
@@ -157,9 +180,7 @@ func (b *batch) searchRegions(ctx context.Context, l meta.ScrubLayer) error {
 		if !r.isIntact() {
 			continue
 		}
-		found := &metav1.ReplicaCopy{Digest: l.Digest.Bytes(), Store: l.GetStore(), Key: l.GetKey()}
-		note := &metav1.NoteRegionCopies{Store: r.store.GetId(), Copied: []*metav1.ReplicaCopy{found}}
-		if err := b.propose(ctx, &metav1.Command{Kind: &metav1.Command_NoteRegionCopies{NoteRegionCopies: note}}); err != nil {
+		if err := b.recordCopy(ctx, l, r.store); err != nil {
 			return err
 		}
 		b.addIntact(l, true)

@@ -3,6 +3,7 @@ package scrub
 import (
 	"context"
 	"slices"
+	"sync/atomic"
 	"testing"
 
 	"github.com/pontoon-registry/pontoon/blobs"
@@ -95,6 +96,54 @@ func TestALayerIsLostOnlyIfNoRegionHasItIntact(t *testing.T) {
 		f.expectDamage(f.scrub(), nil)
 		r.expectCopies(lost, "eu")
 	})
+}
+
+// repairingRegions calls repair after a check has found the given number of faults.
+type repairingRegions struct {
+	*regions
+	faults atomic.Int64
+	repair func()
+}
+
+func (r *repairingRegions) Check(ctx context.Context, store, pass uint64, l paced.Layer) (paced.Fault, error) {
+	fault, err := r.regions.Check(ctx, store, pass, l)
+	if fault != paced.Intact && r.faults.Add(-1) == 0 {
+		r.repair()
+	}
+	return fault, err
+}
+
+// SCRUB-6
+func TestACopyThatIsRepairedDuringItsCheckStaysRecorded(t *testing.T) {
+	for faults, wantDropped := range map[int64]int64{1: 0, 2: 1} {
+		run(t, func(t *testing.T, f *fixture) {
+			r := &repairingRegions{regions: f.addRegions()}
+			l := r.pushToBoth("layer")
+			r.faults.Store(faults)
+			r.repair = func() { f.put(f.primary, l.key, l.content) }
+			f.cfg.Regions = r
+			f.corrupt(f.primary, l)
+			f.second.down.Store(true)
+			f.lead()
+			status := f.scrub()
+			f.expectDamage(status, nil)
+			if !r.isRecordedIn(l, "eu") {
+				t.Errorf("a copy that was repaired after %d checks is not recorded", faults)
+			}
+			if got := status.GetLast().GetRecopied(); got != wantDropped {
+				t.Errorf("repair after %d checks: %d copies were dropped, want %d", faults, got, wantDropped)
+			}
+		})
+	}
+}
+
+func (r *regions) isRecordedIn(l layer, region string) (recorded bool) {
+	blob := r.blob(l)
+	r.view(func(v *meta.View) error {
+		recorded = v.RegionStores().Has(blob, region)
+		return nil
+	})
+	return recorded
 }
 
 func TestAnUnavailableRegionKeepsItsCopiesAndDoesNotStopThePass(t *testing.T) {
