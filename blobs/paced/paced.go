@@ -11,7 +11,7 @@
 //
 // # Non-guarantees
 //
-//   - Bytes beyond the layer's size are not read. They are never served either.
+//   - Bytes beyond the layer's size are not read. Nodes never serve them either, but a redirected client receives them.
 //   - A resumed check does not notice a change in the bytes that were read before the interruption. It starts again
 //     if that was 7 days ago or more.
 package paced

@@ -22,11 +22,7 @@ func (c *targetChecker) needsCopy(ctx context.Context, reader *paced.Reader, sto
 	if err == nil {
 		c.unreadable.remove(l.Key)
 	}
-	if err != nil || fault != paced.Intact {
-		return fault != paced.Intact, err
-	}
-	size, err := store.Stat(ctx, l.Key) // Check ignores extra bytes, but listings and redirected clients do not.
-	return err == nil && size != l.Size, err
+	return fault != paced.Intact, err
 }
 
 // readBack verifies a copy that was just written.

@@ -253,11 +253,17 @@ func (s *Listing) advance(key string) error {
 
 // isAbsent reports whether a store lacks an object with the layer's key and size.
 func isAbsent(ctx context.Context, store blobs.Store, l paced.Layer) (bool, error) {
+	size, err := storedSize(ctx, store, l.Key)
+	return err == nil && size != l.Size, err
+}
+
+// storedSize returns the size of an object, or -1 if it is missing.
+func storedSize(ctx context.Context, store blobs.Store, key string) (int64, error) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	size, err := store.Stat(ctx, l.Key)
+	size, err := store.Stat(ctx, key)
 	if errors.Is(err, blobs.ErrNotFound) {
-		return true, nil
+		return -1, nil
 	}
-	return err == nil && size != l.Size, err
+	return size, err
 }

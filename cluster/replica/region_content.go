@@ -105,8 +105,8 @@ func (r *Regions) findCopy(ctx context.Context, read meta.Read, s RegionStore, k
 	if err != nil || !l.isIn(s.Region) || len(l.holders) == 1 {
 		return false, false, err
 	}
-	missing, err = isAbsent(ctx, s.Blobs, l.Layer)
-	if missing {
+	size, err := storedSize(ctx, s.Blobs, key)
+	if err == nil && size < l.Size { // The copiers accept extra bytes, so these do not show that the nodes use different stores.
 		missing, err = l.isInOtherStore(ctx, s, nil)
 		return true, missing, err
 	}
@@ -153,7 +153,7 @@ func (r *Regions) dropMissingCopies(ctx context.Context, s RegionStore, listing 
 		missing, err := r.findReplaceable(ctx, s, page, &listing)
 		unchecked = cmp.Or(unchecked, err)
 		if len(missing) > 0 {
-			if err := r.dropUnlessRepaired(ctx, s, missing...); err != nil {
+			if err := r.dropUnlessRepaired(ctx, s, r.watched[s.Region].limited, missing...); err != nil {
 				return err
 			}
 			example = missing[0].Key

@@ -59,7 +59,7 @@ func (r *Regions) checkCopy(ctx context.Context, region, key string) error {
 	if err != nil || fault == paced.Intact {
 		return err
 	}
-	return r.dropUnlessRepaired(ctx, l.holders[i], l.Layer)
+	return r.dropUnlessRepaired(ctx, l.holders[i], unlimited, l.Layer)
 }
 
 // replaceUnreadable starts to overwrite a copy if another is intact. The record stays, because other nodes may be able to read the copy.
@@ -105,7 +105,7 @@ func (r *Regions) dropCopies(ctx context.Context, id uint64, layers ...paced.Lay
 
 // dropUnlessRepaired drops copies that this node has found damaged, and then records those that are intact (REGION-10). Another job may
 // have replaced them in between, which the copiers would notice only while they can reach the layer in another store.
-func (r *Regions) dropUnlessRepaired(ctx context.Context, s RegionStore, layers ...paced.Layer) error {
+func (r *Regions) dropUnlessRepaired(ctx context.Context, s RegionStore, reader *paced.Reader, layers ...paced.Layer) error {
 	if err := r.dropCopies(ctx, s.ID, layers...); err != nil {
 		return err
 	}
@@ -114,8 +114,7 @@ func (r *Regions) dropUnlessRepaired(ctx context.Context, s RegionStore, layers 
 	for _, l := range layers {
 		checks.Go(func() error {
 			health.Progress(ctx)
-			absent, _ := isAbsent(ctx, s.Blobs, l) // After an error, the read decides.
-			if intact := !absent && r.watched[s.Region].limited.Verify(ctx, s.Blobs, l) == nil; intact {
+			if intact := reader.Verify(ctx, s.Blobs, l) == nil; intact {
 				return r.note(ctx, &metav1.NoteRegionCopies{Store: s.ID, Copied: copyOf(l)})
 			}
 			return nil

@@ -153,7 +153,7 @@ func TestALateReportDoesNotDropARepairedCopy(t *testing.T) {
 				report := func() {
 					for _, s := range c.nodes["eu1"].Stores(t.Context()) {
 						if s.Region != "ap" {
-							check(t, c.nodes["eu1"].dropUnlessRepaired(t.Context(), s, repaired.Layer, damaged.Layer))
+							check(t, c.nodes["eu1"].dropUnlessRepaired(t.Context(), s, unlimited, repaired.Layer, damaged.Layer))
 						}
 					}
 				}
@@ -175,16 +175,13 @@ func TestALateReportDoesNotDropARepairedCopy(t *testing.T) {
 	}
 }
 
-func TestACopyWithExtraBytesIsReplaced(t *testing.T) {
+func TestACopyWithExtraBytesDoesNotDisableItsStore(t *testing.T) {
 	withRegions(t, testTransit, "eu1 us1 us2", func(t *testing.T, c *testRegions) {
 		l := c.push(10)
 		c.addAll()
-		us := c.regions["us"].Store
-		c.write(us, l.Key, []byte(string(l.content)+"extra"))
+		c.write(c.regions["us"].Store, l.Key, []byte(string(l.content)+"extra"))
 		time.Sleep(10 * time.Minute)
-		if size, err := us.Stat(t.Context(), l.Key); size != l.Size {
-			t.Errorf("the copy has %d bytes, want %d: %v", size, l.Size, err)
-		}
+		check(t, c.pull("us1", l, 0, l.Size))
 		c.expectIn("eu us ap", l)
 		for _, node := range c.nodes {
 			check(t, node.Check(t.Context()))

@@ -16,7 +16,7 @@
 //   - SCRUB-5: between slices, the job sends no request to a store or to another node.
 //   - SCRUB-6: with a store in each region, every recorded copy is checked. A damaged copy is replaced from another region, and
 //     the layer is lost only with its last copy. An unavailable store is skipped, and its copies wait for the next pass.
-//     A copy that another job repairs during its check stays recorded.
+//     A dropped copy is read once more, and is recorded again if another job has repaired it, unless its store is being removed.
 //   - SCRUB-7: an unreadable copy is replaced if another copy is intact. Otherwise it is reported. The next push replaces a layer
 //     only if all its stores responded, and none delivered it.
 //
