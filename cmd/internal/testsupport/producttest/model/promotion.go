@@ -29,6 +29,7 @@ func promote(s *Site, p *Prediction, op Op) {
 			pull.Tag = op.FromTag
 		}
 		source, image = s.fetch(p, pull)
+		s.allowUncached(p, pull, image)
 		if s.frozen(op.Repo) { // the promotion is denied before the cache fetches anything
 			p.Attempt, p.denied = nil, nil
 		}
