@@ -45,6 +45,9 @@ func (c claimCall) erase(ctx context.Context) error {
 	if noun != "repo" {
 		images = []string{before[pullTarget{c.Repo, c.Tag, c.Image}]}
 	}
+	if noun == "tag" { // An index can keep the image until garbage collection.
+		c.purged = slices.Concat(c.purged, images, model.Images[images[0]].Children)
+	}
 	return c.checkErased(ctx, noun+" delete --permanent "+argument, images)
 }
 
@@ -126,7 +129,7 @@ func (c claimCall) checkUndo(ctx context.Context, command string, repos ...strin
 		return c.trashLimits[path.Dir(cmp.Or(aliases[t.repo], t.repo))] > 0
 	})
 	hasPurged := c.Kind == "collect" && len(c.purged) > 0
-	if hasPurged { // An image that an admin has purged does not return to the trash (admin/trash.md).
+	if hasPurged { // An image that an admin has purged does not return to the trash (reference/repositories.md).
 		maps.DeleteFunc(before, func(t pullTarget, _ string) bool { return slices.Contains(c.purged, t.image) })
 	}
 	content := c.siteContent(ctx)

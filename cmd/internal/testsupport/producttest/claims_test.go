@@ -33,7 +33,7 @@ type claimRun struct {
 	rules       map[string]*metav1.MirrorRule // by direction
 	trashLimits map[string]int64              // by project
 	newRules    map[string][]string           // the protections that each project has added since a repository last left it
-	purged      []string                      // the images that were emptied from a trash, with their platforms
+	purged      []string                      // the images that were emptied from a trash or erased by tag, with their platforms
 	deployed    []string                      // the pulled tags of model.BuildRepo, oldest first
 	hasScanner  bool
 	cacheEvicts bool // by age

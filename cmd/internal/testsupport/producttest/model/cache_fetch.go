@@ -176,6 +176,7 @@ func (s *Site) followTag(p *Prediction, repo, tag string) string {
 	switch {
 	case latest != "":
 		s.checkMove(&change, "", repo, tag, latest)
+		s.checkInherited(&change, "", repo, tag, latest)
 	case s.cacheOf(repo).KeepRemovedTags:
 		return cached
 	default:
