@@ -45,10 +45,13 @@ func (c claimCall) erase(ctx context.Context) error {
 	if noun != "repo" {
 		images = []string{before[pullTarget{c.Repo, c.Tag, c.Image}]}
 	}
-	if noun == "tag" { // An index can keep the image until garbage collection.
+	if err := c.checkErased(ctx, noun+" delete --permanent "+argument, images); err != nil {
+		return err
+	}
+	if noun == "tag" && images[0] != "" { // An index can keep the image until garbage collection.
 		c.purged = slices.Concat(c.purged, images, model.Images[images[0]].Children)
 	}
-	return c.checkErased(ctx, noun+" delete --permanent "+argument, images)
+	return nil
 }
 
 // purge empties the trash of Tag, Image or else Repo.
