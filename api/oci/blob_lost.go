@@ -97,12 +97,12 @@ func (b storedBlob) diagnose(err error) error {
 	size, serr := store.Stat(ctx, b.row.GetKey())
 	reason := ""
 	switch {
-	case blobs.IsUnreadable(err) && (serr != nil || size == b.row.GetSize()):
+	case blobs.IsUnreadable(err) && (serr != nil || size >= b.row.GetSize()):
 		b.noteUnreadable(ctx, store)
 		return err
 	case serr != nil:
 		return err
-	case size != b.row.GetSize():
+	case size < b.row.GetSize():
 		reason = fmt.Sprintf("the store has %d bytes of it", size)
 	case !errors.Is(err, blobs.ErrCorrupt):
 		return err

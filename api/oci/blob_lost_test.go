@@ -155,6 +155,26 @@ func TestTransientStoreErrorDoesNotMarkBlobLost(t *testing.T) {
 	}
 }
 
+// extendedStore reports one extra byte for every object, and fails all reads.
+type extendedStore struct{ blobs.Store }
+
+func (s extendedStore) Stat(ctx context.Context, key string) (int64, error) {
+	size, err := s.Store.Stat(ctx, key)
+	return size + 1, err
+}
+
+func (s extendedStore) Open(context.Context, string, int64, int64) (io.ReadCloser, error) {
+	return nil, io.ErrUnexpectedEOF
+}
+
+func TestAFailedReadDoesNotMarkABlobWithExtraBytesLost(t *testing.T) {
+	r := newRig(t, nil)
+	d := r.pushBlob("a", content("x", 1000))
+	r.store.Store = extendedStore{r.store.Store}
+	r.want(r.do("GET", "/v2/a/blobs/"+d, nil), 500)
+	r.want(r.do("HEAD", "/v2/a/blobs/"+d, nil), 200)
+}
+
 // TestCorruptLargeManifestIsNotServed verifies that a manifest stored as a blob is checked against its digest before any
 // byte is sent.
 func TestCorruptLargeManifestIsNotServed(t *testing.T) {

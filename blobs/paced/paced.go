@@ -11,7 +11,7 @@
 //
 // # Non-guarantees
 //
-//   - Bytes beyond the layer's size are not read. Nodes never serve them either, but a redirected client receives them.
+//   - Bytes beyond the layer's size are not read: a longer object is intact if it starts with the layer.
 //   - A resumed check does not notice a change in the bytes that were read before the interruption. It starts again
 //     if that was 7 days ago or more.
 package paced
@@ -244,6 +244,19 @@ func (r *Reader) Check(ctx context.Context, from blobs.Source, l Layer) (Fault, 
 		return Wrong, nil
 	}
 	return Intact, err
+}
+
+// IsCopy reports whether an object of the given size counts as a copy of the layer. It reads only an object that is longer than the
+// layer, and does not count one that is unreadable. Without a digest, a longer object always counts.
+func (r *Reader) IsCopy(ctx context.Context, from blobs.Source, l Layer, size int64) (bool, error) {
+	if size <= l.Size || l.Digest == "" {
+		return size >= l.Size, nil
+	}
+	fault, err := r.Check(ctx, from, l)
+	if blobs.IsUnreadable(err) {
+		return false, nil
+	}
+	return err == nil && fault == Intact, err
 }
 
 // SourceFault returns the fault of a layer whose copy has returned copyErr. It returns Intact if the error has another cause, or

@@ -266,8 +266,8 @@ func processBatch(ctx context.Context, v *meta.View, batch []LayerResult, proces
 	return err
 }
 
-// checkLayer checks the size of a stored layer and, with deep, its digest. It returns the layer's problem as defect, or an error if
-// the layer could not be checked.
+// checkLayer checks the size of a stored layer and, with deep or if the object is too long, its digest. It returns the layer's
+// problem as defect, or an error if the layer could not be checked.
 func checkLayer(ctx context.Context, in blobs.Source, l paced.Layer, deep bool) (defect, err error) {
 	size, err := in.Stat(ctx, l.Key)
 	switch {
@@ -275,9 +275,9 @@ func checkLayer(ctx context.Context, in blobs.Source, l paced.Layer, deep bool) 
 		return errLayerMissing, nil
 	case err != nil:
 		return nil, err
-	case size != l.Size:
+	case size < l.Size:
 		return fmt.Errorf("it has %d bytes, expected %d", size, l.Size), nil
-	case !deep:
+	case size == l.Size && !deep:
 		return nil, nil
 	}
 	switch fault, err := paced.NewReader(0).Check(ctx, in, l); fault {

@@ -46,9 +46,9 @@ var (
 	errLayerAltered = errors.New("its content does not match its digest")
 )
 
-// Layers compares every layer that the state needs with the store's listing, without reading the layers. It merges two
-// ordered streams, so its memory use is constant. It calls each for all layers in key order, including intact ones, and
-// stops when each returns an error.
+// Layers compares every layer that the state needs with the store's listing, and reads only objects that are too long. It
+// merges two ordered streams, so its memory use is constant. It calls each for all layers in key order, including intact
+// ones, and stops when each returns an error.
 func Layers(ctx context.Context, v *meta.View, store blobs.Store, storeName string, each func(Layer) error) error {
 	c := layerChecker{ctx: ctx, v: v, store: store, each: each}
 	defer c.stopListing()
@@ -124,8 +124,13 @@ func (c *layerChecker) compare(row meta.ObjectItem) error {
 		l.Wrong = errLayerLost
 	case !found:
 		l.Wrong = errLayerMissing
-	case listed.Size != blob.GetSize():
+	case listed.Size < blob.GetSize():
 		l.Wrong = fmt.Errorf("the store has %d bytes of it, expected %d", listed.Size, blob.GetSize())
+	case listed.Size > blob.GetSize():
+		l.Wrong, err = checkLayer(c.ctx, c.store, l.at(row.Key), true)
+	}
+	if err != nil {
+		return err
 	}
 	if l.Wrong != nil {
 		if l.Repositories, err = c.v.NeededBy(d, maxLayerRepositories); err != nil || len(l.Repositories) == 0 {

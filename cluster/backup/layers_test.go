@@ -129,7 +129,9 @@ func TestLayersChecksEveryReferencedLayer(t *testing.T) {
 	altered := l.layer("p/a", id(3003), []byte("altered"), []byte("aLtered"))
 	lost := l.layer("p/a", id(3004), []byte("lost"), nil)
 	l.apply(&metav1.Command{Kind: &metav1.Command_MarkLost{MarkLost: &metav1.MarkLost{Digest: lost.Bytes(), Store: "main", Key: "e0/" + id(3004) + "/a"}}})
-	l.pushReferencing("p/a", short, altered)
+	longer := l.layer("p/a", id(3008), []byte("longer"), []byte("not the longer one"))
+	l.pushReferencing("p/a", short, altered, longer)
+	right = append(right, l.layer("p/r", id(3009), []byte("extended"), []byte("extended by extra bytes")))
 	// Unreferenced layers may be missing once their grace period has expired.
 	unneeded := l.layer("p/a", id(3005), []byte("unneeded"), nil)
 	unneededAltered := l.layer("p/a", id(3006), []byte("unneeded too"), []byte("unneeded t00"))
@@ -149,7 +151,7 @@ func TestLayersChecksEveryReferencedLayer(t *testing.T) {
 
 	for _, deep := range []bool{false, true} {
 		all, read := l.checkLayers(deep)
-		wrong := map[meta.Digest]string{gone: "missing from the store", short: "has 5 bytes"}
+		wrong := map[meta.Digest]string{gone: "missing from the store", short: "has 5 bytes", longer: "does not match its digest"}
 		if deep {
 			wrong[altered] = "does not match its digest"
 		}
@@ -177,7 +179,7 @@ func TestLayersChecksEveryReferencedLayer(t *testing.T) {
 				t.Fatalf("deep %v: %s was passed over", deep, d)
 			}
 		}
-		if want := int64(2500*len(body(0)) + len("altered") + len("unneeded t00")); deep && read != want {
+		if want := int64(2500*len(body(0)) + len("altered") + len("extended") + len("unneeded t00")); deep && read != want {
 			t.Errorf("%d bytes were read, expected %d", read, want)
 		}
 	}

@@ -82,7 +82,7 @@ func HasLayers(ctx context.Context, store blobs.Store, layers []Layer) (bool, er
 		if errors.Is(err, blobs.ErrNotFound) {
 			return false, nil
 		}
-		if err != nil || size != l.size {
+		if err != nil || size < l.size {
 			return false, err
 		}
 	}

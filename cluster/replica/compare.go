@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/pontoon-registry/pontoon/blobs"
+	"github.com/pontoon-registry/pontoon/blobs/paced"
 	"github.com/pontoon-registry/pontoon/cluster/internal/objectname"
 	"github.com/pontoon-registry/pontoon/cluster/owner"
 	"github.com/pontoon-registry/pontoon/cluster/pace"
@@ -141,14 +142,14 @@ func (m *maintenance) compareLayers(ctx context.Context, after string) error {
 	leftovers := &metav1.Leftovers{}
 	isResumed := after != ""
 	for more := true; more; {
-		var page []storedLayer
+		var page []paced.Layer
 		var err error
 		if page, more, err = m.readLayers(ctx, m.cfg.PrimaryName, after); err != nil {
 			return err
 		}
 		through := "" // The last page extends to the end of the listing.
 		if more {
-			through = page[len(page)-1].key
+			through = page[len(page)-1].Key
 		}
 		var kept metav1.Leftovers
 		missing, err := m.confirmMissing(ctx, func() ([]string, error) {
@@ -175,28 +176,23 @@ func (m *maintenance) compareLayers(ctx context.Context, after string) error {
 	return m.note(ctx, note)
 }
 
-// storedLayer is a storage key in the metadata. size is -1 unless the key is live and its layer is not lost.
-type storedLayer struct {
-	key  string
-	size int64
-}
-
-// readLayers returns a page of the keys of a store.
-func (m *maintenance) readLayers(ctx context.Context, store, after string) (page []storedLayer, more bool, err error) {
+// readLayers returns a page of the keys of a store. The size is -1 unless the key is live and its layer is not lost.
+func (m *maintenance) readLayers(ctx context.Context, store, after string) (page []paced.Layer, more bool, err error) {
 	err = m.view(ctx, meta.Read{Local: true}, func(v *meta.View) error {
 		var rows []meta.ObjectItem
 		if rows, more, err = v.Objects(store, "", after, pageSize); err != nil {
 			return err
 		}
 		for _, row := range rows {
-			l := storedLayer{row.Key, -1}
+			l := paced.Layer{Key: row.Key, Size: -1}
 			if live := row.GetLive(); live != nil {
-				blob, err := v.StoredBlob(meta.Digest(live.GetDigest()))
+				d := meta.Digest(live.GetDigest())
+				blob, err := v.StoredBlob(d)
 				if err != nil {
 					return err
 				}
 				if !blob.GetLost() {
-					l.size = blob.GetSize()
+					l.Digest, l.Size = d.String(), blob.GetSize()
 				}
 			}
 			page = append(page, l)
@@ -209,11 +205,11 @@ func (m *maintenance) readLayers(ctx context.Context, store, after string) (page
 // compareListing lists the replica's keys in the range (after, through], and returns the layers of page that it lacks. It
 // counts the leftovers in the range.
 func (m *maintenance) compareListing(
-	ctx context.Context, page []storedLayer, after, through string, leftovers *metav1.Leftovers,
+	ctx context.Context, page []paced.Layer, after, through string, leftovers *metav1.Leftovers,
 ) (missing []string, err error) {
-	sizes := make(map[string]int64, len(page))
+	listedSizes := make(map[string]int64, len(page))
 	for _, l := range page {
-		sizes[l.key] = l.size
+		listedSizes[l.Key] = -1
 	}
 	unknown := unknownObjects{term: m.term, leftovers: leftovers}
 	for o, err := range m.cfg.Replica.Blobs.List(ctx, "", after) {
@@ -224,9 +220,9 @@ func (m *maintenance) compareListing(
 		if through != "" && o.Key > through {
 			break
 		}
-		if size, known := sizes[o.Key]; known && size == o.Size {
-			delete(sizes, o.Key)
-		} else if !known && !m.requested && m.isOwnKey(o.Key) {
+		if _, known := listedSizes[o.Key]; known {
+			listedSizes[o.Key] = o.Size
+		} else if !m.requested && m.isOwnKey(o.Key) {
 			err = unknown.add(ctx, o)
 		}
 		if err != nil {
@@ -234,8 +230,15 @@ func (m *maintenance) compareListing(
 		}
 	}
 	for _, l := range page {
-		if size, absent := sizes[l.key]; absent && size >= 0 {
-			missing = append(missing, l.key)
+		if l.Size < 0 {
+			continue
+		}
+		found, err := m.reader.IsCopy(ctx, m.cfg.Replica.Blobs, l, listedSizes[l.Key])
+		if err != nil {
+			return nil, err
+		}
+		if !found {
+			missing = append(missing, l.Key)
 		}
 	}
 	return missing, unknown.flush(ctx)
@@ -257,7 +260,7 @@ func (m *maintenance) compareImported(ctx context.Context) error {
 	}
 	for _, store := range stores {
 		for after, more := "", true; more; {
-			var page []storedLayer
+			var page []paced.Layer
 			if page, more, err = m.readLayers(ctx, store, after); err != nil {
 				return err
 			}
@@ -269,24 +272,27 @@ func (m *maintenance) compareImported(ctx context.Context) error {
 				return err
 			}
 			if more {
-				after = page[len(page)-1].key
+				after = page[len(page)-1].Key
 			}
 		}
 	}
 	return nil
 }
 
-func (m *maintenance) statImported(ctx context.Context, page []storedLayer) (missing []string, err error) {
+func (m *maintenance) statImported(ctx context.Context, page []paced.Layer) (missing []string, err error) {
 	for _, l := range page {
-		if l.size < 0 {
+		if l.Size < 0 {
 			continue
 		}
 		health.Progress(ctx)
-		switch size, err := m.cfg.Replica.Blobs.Stat(ctx, meta.ReplicaKey(l.key)); {
-		case errors.Is(err, blobs.ErrNotFound), err == nil && size != l.size:
-			missing = append(missing, l.key)
-		case err != nil:
+		copied := l
+		copied.Key = meta.ReplicaKey(l.Key)
+		absent, err := isAbsent(ctx, m.cfg.Replica.Blobs, copied)
+		if err != nil {
 			return nil, err
+		}
+		if absent {
+			missing = append(missing, l.Key)
 		}
 	}
 	return missing, nil

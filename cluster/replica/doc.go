@@ -59,7 +59,7 @@
 //   - A layer crosses to a region again if a node or store fails during the download, or if a reader has waited 20 s for its next
 //     bytes. That can happen to a range far ahead of the download, and to a layer for which the node's disk has no room.
 //   - An object that is deleted from the replica externally is noticed only by the next comparison, unless the marker is
-//     deleted or rolled back too. The comparison checks sizes, not contents.
+//     deleted or rolled back too. The comparison reads only objects that are too long.
 //   - Backups from before the replica was first complete may need layers that were deleted before they could be copied.
 //   - Downloads that are redirected to the primary store do not fall back to the replica.
 //   - A read of a part of a layer is not verified. A read of a large damaged layer fails at its end; the next read is served

@@ -38,7 +38,7 @@ type Listing struct {
 	Needs func(ListedLayer) bool
 	// Err is why the store is not checked. ListCopies sets it if the store fails, and counts no further copies there.
 	Err error
-	// Missing counts the expected layers that are absent, or have the wrong size or content.
+	// Missing counts the expected layers that are absent or too short, or have the wrong content.
 	Missing int64
 
 	// progress, if not nil, records the layers that Reader has verified.
@@ -251,10 +251,14 @@ func (s *Listing) advance(key string) error {
 	return nil
 }
 
-// isAbsent reports whether a store lacks an object with the layer's key and size.
+// isAbsent reports whether a store lacks a copy of the layer. It reads only an object that is too long.
 func isAbsent(ctx context.Context, store blobs.Store, l paced.Layer) (bool, error) {
 	size, err := storedSize(ctx, store, l.Key)
-	return err == nil && size != l.Size, err
+	if err != nil {
+		return false, err
+	}
+	found, err := unlimited.IsCopy(ctx, store, l, size)
+	return err == nil && !found, err
 }
 
 // storedSize returns the size of an object, or -1 if it is missing.

@@ -121,10 +121,9 @@ func (l regionLayer) isInOtherStore(ctx context.Context, s RegionStore, reader *
 			continue
 		}
 		absent, err := true, other.Err
-		if err == nil {
+		if err == nil && reader == nil {
 			absent, err = isAbsent(ctx, other.Blobs, l.Layer)
-		}
-		if err == nil && !absent && reader != nil {
+		} else if err == nil {
 			var fault paced.Fault
 			fault, err = reader.Check(ctx, other.Blobs, l.Layer)
 			absent = fault != paced.Intact

@@ -154,17 +154,20 @@ func (r *Regions) copyKeptLayers(ctx context.Context) error {
 
 // spreadKept copies a kept layer to the stores that lack it. A layer that was lost before its deletion has no source.
 func (r *Regions) spreadKept(ctx context.Context, stores []RegionStore, l paced.Layer) (failures error) {
-	var sources, targets []RegionStore
+	var sources, longer, targets []RegionStore
 	for _, s := range stores {
-		switch absent, err := isAbsent(ctx, s.Blobs, l); {
+		switch size, err := storedSize(ctx, s.Blobs, l.Key); {
 		case err != nil:
 			return storeError(s.Region, err)
-		case !absent:
+		case size == l.Size:
 			sources = append(sources, s)
+		case size > l.Size: // It may be wrong, or the only intact copy.
+			longer = append(longer, s)
 		case s.Writable():
 			targets = append(targets, s)
 		}
 	}
+	sources = append(sources, longer...)
 	for _, to := range targets {
 		var err error
 		for _, from := range sources {

@@ -96,24 +96,31 @@ func presignReadable(ctx context.Context, store blobs.Source, l paced.Layer, lif
 	if err != nil {
 		return "", err
 	}
-	if err := readLastByte(ctx, store, l); err != nil {
+	hasExtraBytes, err := readLastByte(ctx, store, l)
+	if err != nil {
 		failed(err)
 		return "", err
+	}
+	if hasExtraBytes { // The client would receive them.
+		return "", blobs.ErrUnsupported
 	}
 	return url, nil
 }
 
-// readLastByte detects a missing, truncated or unreadable object with one request.
-func readLastByte(ctx context.Context, store blobs.Source, l paced.Layer) error {
+// readLastByte detects a missing, truncated, longer or unreadable object with one request.
+func readLastByte(ctx context.Context, store blobs.Source, l paced.Layer) (hasExtraBytes bool, _ error) {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 	length := min(l.Size, 1)
-	body, err := store.Open(ctx, l.Key, l.Size-length, length)
+	body, err := store.Open(ctx, l.Key, l.Size-length, -1)
 	if err != nil {
-		return err
+		return false, err
 	}
-	_, err = io.Copy(io.Discard, body)
-	return errors.Join(err, body.Close())
+	n, err := io.Copy(io.Discard, io.LimitReader(body, length+1))
+	if err == nil && n < length {
+		err = fmt.Errorf("read %s: %w", l.Key, io.ErrUnexpectedEOF)
+	}
+	return n > length, errors.Join(err, body.Close())
 }
 
 // Stat implements blobs.Store.

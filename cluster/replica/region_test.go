@@ -175,20 +175,6 @@ func TestALateReportDoesNotDropARepairedCopy(t *testing.T) {
 	}
 }
 
-func TestACopyWithExtraBytesDoesNotDisableItsStore(t *testing.T) {
-	withRegions(t, testTransit, "eu1 us1 us2", func(t *testing.T, c *testRegions) {
-		l := c.push(10)
-		c.addAll()
-		c.write(c.regions["us"].Store, l.Key, []byte(string(l.content)+"extra"))
-		time.Sleep(10 * time.Minute)
-		check(t, c.pull("us1", l, 0, l.Size))
-		c.expectIn("eu us ap", l)
-		for _, node := range c.nodes {
-			check(t, node.Check(t.Context()))
-		}
-	})
-}
-
 func TestRegionalStoresAreFilledRefilledAndRemoved(t *testing.T) {
 	withRegions(t, testTransit, "eu1 us1 us2", func(t *testing.T, c *testRegions) { // ap has no node.
 		layers, imported := c.pushMany(pageSize+20), c.importInPlace(newLayer(10))

@@ -27,9 +27,10 @@ func (r *Replica) PrepareSwap(ctx context.Context) error {
 }
 
 // copyKept copies a kept layer if only the primary store has it.
-func (r *Replica) copyKept(ctx context.Context, kept ListedLayer) (err error) {
+func (r *Replica) copyKept(ctx context.Context, kept ListedLayer) error {
 	l, from, to := kept.Layer, r.cfg.Primary, r.cfg.Replica
-	if absent, err := isAbsent(ctx, to.Blobs, l); !absent || err != nil {
+	size, err := storedSize(ctx, to.Blobs, l.Key)
+	if err != nil || size == l.Size {
 		return err
 	}
 	if lost, err := isAbsent(ctx, from.Blobs, l); lost || err != nil {
@@ -44,5 +45,12 @@ func (r *Replica) copyKept(ctx context.Context, kept ListedLayer) (err error) {
 	case err != nil:
 		return err
 	}
-	return r.reader.CopyKey(ctx, to.Keys, from.Blobs, l)
+	if size < l.Size {
+		return r.reader.CopyKey(ctx, to.Keys, from.Blobs, l)
+	}
+	if err := verifyKept(ctx, r.reader, to.Blobs, l); err != nil { // The longer object may be the only intact copy.
+		return fmt.Errorf("the replica has a longer object with this key: %w; delete it if `pontoon backup verify NAME --deep` "+
+			"passes, or %s", err, expiryAdvice(kept))
+	}
+	return nil
 }

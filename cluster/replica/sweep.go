@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/pontoon-registry/pontoon/blobs"
+	"github.com/pontoon-registry/pontoon/blobs/paced"
 	"github.com/pontoon-registry/pontoon/cluster/backup"
 	"github.com/pontoon-registry/pontoon/cluster/internal/job"
 	"github.com/pontoon-registry/pontoon/cluster/internal/objectname"
@@ -192,12 +193,12 @@ func (m *maintenance) countLive(ctx context.Context) (layers, bytes int64, err e
 	stores, err := m.importedStores(ctx)
 	for _, store := range append(stores, m.cfg.PrimaryName) {
 		for after, more := "", true; more && err == nil; {
-			var page []storedLayer
+			var page []paced.Layer
 			page, more, err = m.readLayers(ctx, store, after)
 			for _, l := range page {
-				after = l.key
-				if l.size >= 0 {
-					layers, bytes = layers+1, bytes+l.size
+				after = l.Key
+				if l.Size >= 0 {
+					layers, bytes = layers+1, bytes+l.Size
 				}
 			}
 		}

@@ -25,7 +25,7 @@
 //
 // # Non-guarantees
 //
-//   - A failover checks only the size of a layer, unless a pull has found it damaged.
+//   - A failover checks only the size of a layer, unless its object is too long or a pull has found it damaged.
 //   - The age of the state depends on the clocks of both sites.
 //   - Changes that had not reached the replica are lost in a failover. If the replica records that they include a revocation, the
 //     failover requires [Options.KeepSecrets].

@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/pontoon-registry/pontoon/blobs"
+	"github.com/pontoon-registry/pontoon/blobs/paced"
 	"github.com/pontoon-registry/pontoon/cluster"
 	"github.com/pontoon-registry/pontoon/meta"
 	"github.com/pontoon-registry/pontoon/meta/kv"
@@ -106,7 +107,7 @@ func digestsOf(layers []meta.AdoptedBlob) (all []meta.Digest) {
 	return all
 }
 
-// lookFor separates the layers that the replica has under their key, with the right size, from the others. It reads no content.
+// lookFor separates the layers that the replica has under their key from the others. It reads only objects that are too long.
 func lookFor(
 	ctx context.Context, replica blobs.Source, layers []meta.AdoptedBlob, key func(meta.AdoptedBlob) string,
 ) (present, absent []meta.AdoptedBlob, _ error) {
@@ -115,11 +116,15 @@ func lookFor(
 	stats.SetLimit(statWorkers)
 	for i, l := range layers {
 		stats.Go(func() error {
-			size, err := replica.Stat(ctx, key(l))
-			found[i] = err == nil && size == l.GetSize()
+			copied := paced.Layer{Key: key(l), Digest: l.Digest.String(), Size: l.GetSize()}
+			size, err := replica.Stat(ctx, copied.Key)
 			if errors.Is(err, blobs.ErrNotFound) {
 				return nil
 			}
+			if err != nil {
+				return err
+			}
+			found[i], err = paced.NewReader(0).IsCopy(ctx, replica, copied, size)
 			return err
 		})
 	}

@@ -63,6 +63,7 @@ func (p *primarySite) replaceMarker(m replica.Marker) replica.Marker {
 func TestAFailoverNamesEveryImageThatLacksALayer(t *testing.T) {
 	withSites(t, func(t *testing.T, p *primarySite, s *Standby) {
 		intact, deleted, truncated, imported := p.push(true, "intact"), p.push(true, "deleted"), p.push(true, "truncated"), p.importInPlace()
+		extended := p.push(true, "extended") // Extra bytes do not break an image.
 		p.importInPlace()
 		for range pageSize {
 			p.push(true)
@@ -70,9 +71,11 @@ func TestAFailoverNamesEveryImageThatLacksALayer(t *testing.T) {
 		byDigest := p.push(false)
 		time.Sleep(untilFollowed)
 		p.stop()
-		check(t, p.replica.Delete(t.Context(), deleted.key, truncated.key, imported.key))
+		check(t, p.replica.Delete(t.Context(), deleted.key, truncated.key, extended.key, imported.key))
 		truncated.content = truncated.content[1:]
 		truncated.writeTo(t, p.replica)
+		extended.content = append(extended.content, "extra"...)
+		extended.writeTo(t, p.replica)
 		want := []string{"a:deleted", "a:truncated", "a@" + imported.digest.String(), "a@" + byDigest.digest.String()}
 		slices.Sort(want)
 		for _, preview := range []bool{true, false} {
