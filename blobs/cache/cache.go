@@ -210,13 +210,13 @@ func (c *Cache) acquire(layer blobs.Layer, offset, length int64, from fillSource
 	return e, confirm
 }
 
-// isLostAtSource reports whether the source says that the layer is missing or has another size. It is false if the source
+// isLostAtSource reports whether the source says that the layer is missing or too short. It is false if the source
 // does not respond.
 func isLostAtSource(ctx context.Context, layer blobs.Layer) bool {
 	ctx, cancel := context.WithTimeout(ctx, confirmTimeout)
 	defer cancel()
 	size, err := layer.Stat(ctx)
-	return errors.Is(err, blobs.ErrNotFound) || (err == nil && size != layer.Size)
+	return errors.Is(err, blobs.ErrNotFound) || (err == nil && size < layer.Size)
 }
 
 // Has reports whether the cache has or is filling a layer, and whether its file is complete.

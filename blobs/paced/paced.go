@@ -247,10 +247,10 @@ func (r *Reader) Check(ctx context.Context, from blobs.Source, l Layer) (Fault, 
 }
 
 // IsCopy reports whether an object of the given size counts as a copy of the layer. It reads only an object that is longer than the
-// layer, and does not count one that is unreadable. Without a digest, a longer object always counts.
+// layer. Such an object does not count if it is unreadable, or if the layer's digest is empty.
 func (r *Reader) IsCopy(ctx context.Context, from blobs.Source, l Layer, size int64) (bool, error) {
 	if size <= l.Size || l.Digest == "" {
-		return size >= l.Size, nil
+		return size == l.Size, nil
 	}
 	fault, err := r.Check(ctx, from, l)
 	if blobs.IsUnreadable(err) {

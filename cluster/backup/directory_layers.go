@@ -275,9 +275,12 @@ func checkLayer(ctx context.Context, in blobs.Source, l paced.Layer, deep bool) 
 		return errLayerMissing, nil
 	case err != nil:
 		return nil, err
-	case size < l.Size:
+	case size != l.Size:
+		if isCopy, err := paced.NewReader(0).IsCopy(ctx, in, l, size); isCopy || err != nil {
+			return nil, err
+		}
 		return fmt.Errorf("it has %d bytes, expected %d", size, l.Size), nil
-	case size == l.Size && !deep:
+	case !deep:
 		return nil, nil
 	}
 	switch fault, err := paced.NewReader(0).Check(ctx, in, l); fault {

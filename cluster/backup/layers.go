@@ -124,13 +124,14 @@ func (c *layerChecker) compare(row meta.ObjectItem) error {
 		l.Wrong = errLayerLost
 	case !found:
 		l.Wrong = errLayerMissing
-	case listed.Size < blob.GetSize():
-		l.Wrong = fmt.Errorf("the store has %d bytes of it, expected %d", listed.Size, blob.GetSize())
-	case listed.Size > blob.GetSize():
-		l.Wrong, err = checkLayer(c.ctx, c.store, l.at(row.Key), true)
-	}
-	if err != nil {
-		return err
+	case listed.Size != blob.GetSize():
+		isCopy, err := paced.NewReader(0).IsCopy(c.ctx, c.store, l.at(row.Key), listed.Size)
+		if err != nil {
+			return err
+		}
+		if !isCopy {
+			l.Wrong = fmt.Errorf("the store has %d bytes of it, expected %d", listed.Size, blob.GetSize())
+		}
 	}
 	if l.Wrong != nil {
 		if l.Repositories, err = c.v.NeededBy(d, maxLayerRepositories); err != nil || len(l.Repositories) == 0 {

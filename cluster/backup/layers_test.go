@@ -151,7 +151,7 @@ func TestLayersChecksEveryReferencedLayer(t *testing.T) {
 
 	for _, deep := range []bool{false, true} {
 		all, read := l.checkLayers(deep)
-		wrong := map[meta.Digest]string{gone: "missing from the store", short: "has 5 bytes", longer: "does not match its digest"}
+		wrong := map[meta.Digest]string{gone: "missing from the store", short: "has 5 bytes", longer: "has 18 bytes"}
 		if deep {
 			wrong[altered] = "does not match its digest"
 		}

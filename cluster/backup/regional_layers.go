@@ -25,7 +25,7 @@ func (o OtherRegions) try(fn func(blobs.Source) (defect, err error)) (found bool
 	return false, failed
 }
 
-// Have reports whether one of the stores has a layer with the right size or, with deep, the right digest.
+// Have reports whether one of the stores has a copy of a layer that passes checkLayer.
 func (o OtherRegions) Have(ctx context.Context, l Layer, deep bool) (bool, error) {
 	return o.try(func(store blobs.Source) (defect, err error) { return checkLayer(ctx, store, l.at(l.GetKey()), deep) })
 }

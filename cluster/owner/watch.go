@@ -462,7 +462,7 @@ func (w *Watch) sizes(ctx context.Context, keys []string) ([]int64, error) {
 	return sizes, nil
 }
 
-// Elsewhere returns an error if this node lacks an object that another node has with the right size. Such an object must
+// Elsewhere returns an error if this node lacks an object that another node has with at least that size. Such an object must
 // not be marked lost (BLOB-7).
 func (w *Watch) Elsewhere(ctx context.Context, key string, size int64) error {
 	if err := w.Verified(); err != nil {
@@ -472,11 +472,11 @@ func (w *Watch) Elsewhere(ctx context.Context, key string, size int64) error {
 	if err != nil {
 		return err
 	}
-	if local[0] == size || w.cluster.Others == nil {
+	if local[0] >= size || w.cluster.Others == nil {
 		return nil
 	}
 	for _, o := range w.cluster.Others(ctx, []string{key}) {
-		if len(o.sizes) == 1 && o.sizes[0] == size {
+		if len(o.sizes) == 1 && o.sizes[0] >= size {
 			return fmt.Errorf("node %s finds it in %s, but this node uses %s: %s",
 				o.Node, o.store, w.store.Load().Place, w.store.Load().Ask)
 		}

@@ -60,7 +60,7 @@ func evaluateStore(ours []string, local Sight, others []Sight, layers []Layer) c
 	}
 	missing := 0
 	for i, l := range layers {
-		if local.sizes[i] == l.size {
+		if local.sizes[i] >= l.size {
 			continue
 		}
 		missing++
@@ -95,7 +95,7 @@ func majorityHolder(i int, size int64, local Sight, others []Sight) (holder *Sig
 	for n, o := range others {
 		switch {
 		case len(o.sizes) <= i:
-		case o.sizes[i] == size:
+		case o.sizes[i] >= size:
 			have++
 			leaderHas = leaderHas || o.Leads
 			if holder == nil || o.Leads {

@@ -46,6 +46,8 @@ func TestEvaluateStore(t *testing.T) {
 		"of two nodes the leader's store counts":       {own: sees("us", old), others: []Sight{leader(sees("us", here))}, layers: layers, wrong: "has layers"},
 		"of two nodes the leader has the right one":    {own: leader(sees("us", old)), others: []Sight{sees("us", here)}, layers: layers},
 		"no marks, but the layers are elsewhere":       {own: sees("", none), others: []Sight{sees("", here), sees("", here)}, layers: layers, wrong: "has layers"},
+		"the layers have extra bytes":                  {own: sees("", []int64{11, 11, 11}), layers: layers},
+		"the others have a layer with extra bytes":     {own: sees("us", old), others: []Sight{leader(sees("us", []int64{11, 10, 10}))}, layers: layers, wrong: "has layers"},
 		"a layer was lost for all":                     {own: sees("us", old), others: []Sight{sees("us", old), sees("us", old)}, layers: layers},
 		"all of an upgrade's other members are silent": {own: sees("us", here), others: []Sight{mute, mute}, layers: layers},
 	} {

@@ -122,7 +122,7 @@ func (w *Watch) skipPresent(ctx context.Context, digests []meta.Digest) ([]meta.
 		}
 		for _, l := range layers {
 			sizes, err := w.sizes(ctx, []string{l.key})
-			if err != nil || sizes[0] != l.size {
+			if err != nil || sizes[0] < l.size {
 				return digests, err
 			}
 		}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/pontoon-registry/pontoon/blobs"
 	"github.com/pontoon-registry/pontoon/blobs/blobstest"
+	"github.com/pontoon-registry/pontoon/cluster/owner"
 )
 
 // extend appends bytes to a stored layer.
@@ -157,6 +158,32 @@ func TestAFillPrefersACopyOfADeletedLayerWithTheRightSize(t *testing.T) {
 	})
 }
 
+func TestARemovalWaitsWhileLongerObjectsDifferFromADeletedLayer(t *testing.T) {
+	withRegions(t, testTransit, "eu1", func(t *testing.T, c *testRegions) {
+		kept, ap := c.push(20), c.regions["ap"]
+		c.must(`open_backup {id: "%032x" place: "file"}`, 1)
+		c.release(kept)
+		c.addAll()
+		time.Sleep(time.Minute)
+		c.overwriteWithLonger(c.primary, kept)
+		c.overwriteWithLonger(ap.testStore, kept)
+		if sizes, _, err := c.nodes["eu1"].KeptOnlyIn(t.Context(), "us"); len(sizes) != 1 || err != nil {
+			t.Errorf("only in us: %v, %v", sizes, err)
+		}
+		c.remove("us")
+		if c.stores().Named("us") == nil {
+			t.Fatal("the only intact copy is released")
+		}
+		check(t, c.primary.Delete(t.Context(), kept.Key))
+		c.extend(ap.testStore, kept)
+		time.Sleep(2 * time.Minute)
+		size, _ := ap.Stat(t.Context(), kept.Key)
+		if !c.primary.has(kept.Layer) || size != kept.Size || c.stores().Named("us") != nil {
+			t.Errorf("the copies or the removal have not finished: %d bytes in ap, %v", size, c.stores())
+		}
+	})
+}
+
 func TestAComparisonAcceptsACopyWithExtraBytes(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *testCluster) {
 		extended, wrong := c.push(10), c.push(20)
@@ -164,16 +191,37 @@ func TestAComparisonAcceptsACopyWithExtraBytes(t *testing.T) {
 		c.expectComplete(untilCopied)
 		c.extend(c.replica, extended)
 		c.overwriteWithLonger(c.replica, wrong)
-		time.Sleep(testBackupInterval + testKeepFor + untilCopied)
-		c.expectCopies(true, extended, wrong)
+		m := &maintenance{term: &term{Replica: c.node}, requested: true}
+		page, _, err := m.readLayers(t.Context(), primaryName, "")
+		check(t, err)
+		missing, err := m.compareListing(t.Context(), page, "", "", nil)
+		if err != nil || !slices.Equal(missing, []string{wrong.Key}) {
+			t.Errorf("missing = %v, %v; expected only %s", missing, err, wrong.Key)
+		}
 	})
 }
 
-func TestExtraBytesDoNotMakeTheFirstStoreLookLikeACopy(t *testing.T) {
-	withRegions(t, testTransit, "eu1", func(t *testing.T, c *testRegions) {
-		l := c.push(10)
-		c.extend(c.primary, l)
-		c.addAll()
-		c.expectIn("eu us ap", l)
+func TestStatFallsBackToACopyWithExtraBytes(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *testCluster) {
+		l := c.push(20)
+		c.lead()
+		c.expectComplete(untilCopied)
+		c.notOwner.Store(true) // The primary store is not repaired.
+		c.extend(c.replica, l)
+		c.write(c.primary.Store, l.Key, l.content[:5])
+		if size, err := c.node.Fallback(c.primary.blobs).Stat(t.Context(), l.Key); size < l.Size || err != nil {
+			t.Errorf("Stat = %d, %v", size, err)
+		}
+	})
+}
+
+func TestExtraBytesDoNotMakeTheStoreInUseLookLikeACopy(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *testCluster) {
+		c.extend(c.primary, c.push(10))
+		sample, err := owner.Layers(t.Context(), c, primaryName)
+		check(t, err)
+		if complete, err := owner.HasLayers(t.Context(), c.primary.blobs, sample); len(sample) == 0 || !complete || err != nil {
+			t.Errorf("HasLayers(%v) = %t, %v", sample, complete, err)
+		}
 	})
 }

@@ -83,7 +83,7 @@ func (s fallbackSource) Stat(ctx context.Context, key string) (int64, error) {
 		s.r.damaged.add(damagedLayer{layer, s.name})
 	}
 	copySize, copyErr := s.r.cfg.Replica.Blobs.Stat(ctx, meta.ReplicaKey(key))
-	if copyErr == nil && copySize == layer.Size {
+	if copyErr == nil && copySize >= layer.Size {
 		return copySize, nil
 	}
 	return size, undecided(err, cmp.Or(copyErr, blobs.ErrNotFound))

@@ -261,6 +261,12 @@ func isAbsent(ctx context.Context, store blobs.Store, l paced.Layer) (bool, erro
 	return err == nil && !found, err
 }
 
+// isTooShort reports whether an object is missing or cannot hold the layer. Unlike isAbsent, it needs no digest.
+func isTooShort(ctx context.Context, store blobs.Store, l paced.Layer) (bool, error) {
+	size, err := storedSize(ctx, store, l.Key)
+	return err == nil && size < l.Size, err
+}
+
 // storedSize returns the size of an object, or -1 if it is missing.
 func storedSize(ctx context.Context, store blobs.Store, key string) (int64, error) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)

@@ -105,8 +105,8 @@ func (r *Regions) findCopy(ctx context.Context, read meta.Read, s RegionStore, k
 	if err != nil || !l.isIn(s.Region) || len(l.holders) == 1 {
 		return false, false, err
 	}
-	size, err := storedSize(ctx, s.Blobs, key)
-	if err == nil && size < l.Size { // The copiers accept extra bytes, so these do not show that the nodes use different stores.
+	missing, err = isTooShort(ctx, s.Blobs, l.Layer)
+	if missing {
 		missing, err = l.isInOtherStore(ctx, s, nil)
 		return true, missing, err
 	}

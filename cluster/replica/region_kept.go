@@ -103,7 +103,7 @@ func (r *Regions) KeptOnlyIn(ctx context.Context, region string) (sizes []int64,
 		}
 		absent, err := false, own.Err
 		if err == nil {
-			absent, err = isAbsent(ctx, own.Blobs, l.Layer)
+			absent, err = isTooShort(ctx, own.Blobs, l.Layer)
 		}
 		mu.Lock()
 		defer mu.Unlock()
@@ -140,7 +140,7 @@ func (r *Regions) copyKeptLayers(ctx context.Context) error {
 			if summarize(r.Stores(ctx)) != summary { // Start again, instead of waiting for a failed store.
 				return errBackOff
 			}
-			return r.spreadKept(ctx, stores, l.Layer)
+			return r.spreadKept(ctx, stores, l)
 		})
 		if err != nil {
 			return err
@@ -153,7 +153,8 @@ func (r *Regions) copyKeptLayers(ctx context.Context) error {
 }
 
 // spreadKept copies a kept layer to the stores that lack it. A layer that was lost before its deletion has no source.
-func (r *Regions) spreadKept(ctx context.Context, stores []RegionStore, l paced.Layer) (failures error) {
+func (r *Regions) spreadKept(ctx context.Context, stores []RegionStore, kept ListedLayer) (failures error) {
+	l := kept.Layer
 	var sources, longer, targets []RegionStore
 	for _, s := range stores {
 		switch size, err := storedSize(ctx, s.Blobs, l.Key); {
@@ -161,7 +162,7 @@ func (r *Regions) spreadKept(ctx context.Context, stores []RegionStore, l paced.
 			return storeError(s.Region, err)
 		case size == l.Size:
 			sources = append(sources, s)
-		case size > l.Size: // It may be wrong, or the only intact copy.
+		case size > l.Size:
 			longer = append(longer, s)
 		case s.Writable():
 			targets = append(targets, s)
@@ -178,7 +179,22 @@ func (r *Regions) spreadKept(ctx context.Context, stores []RegionStore, l paced.
 		}
 		failures = cmp.Or(failures, err)
 	}
+	for _, s := range longer {
+		if s.ID != sources[0].ID {
+			failures = cmp.Or(failures, r.trimKept(ctx, s, sources[0], kept))
+		}
+	}
 	return failures
+}
+
+// trimKept replaces a longer object with the copy in another store, but only if it starts with that copy. Otherwise either may
+// be the intact one.
+func (r *Regions) trimKept(ctx context.Context, longer, source RegionStore, kept ListedLayer) error {
+	r.kept.pending.Store(true)
+	if err := r.compareKept(ctx, longer, source, kept); err != nil || !longer.Writable() {
+		return err
+	}
+	return r.copyKept(ctx, longer, source, kept.Layer)
 }
 
 // copyKept reads a layer twice. The first read computes the digest with which the second detects damage in transit.

@@ -67,7 +67,7 @@ func expiryAdvice(kept ListedLayer) string {
 // compareKept returns an error if two stores have different copies of a kept layer. Only a backup has its digest.
 func (r *Regions) compareKept(ctx context.Context, last, source RegionStore, kept ListedLayer) (err error) {
 	l := kept.Layer
-	if absent, err := isAbsent(ctx, source.Blobs, l); absent || err != nil {
+	if absent, err := isTooShort(ctx, source.Blobs, l); absent || err != nil {
 		return storeError(source.Region, err)
 	}
 	reader := r.watched[last.Region].limited

@@ -132,7 +132,7 @@ func (s regionSource) Stat(ctx context.Context, key string) (int64, error) {
 	failure := blobs.ErrNotFound
 	for copies := s.r.copiesIn(l.Layer, l.holders); len(copies.stores) > 0; copies = copies.rest() {
 		size, err := copies.stores[0].Blobs.Stat(ctx, key)
-		if err == nil && (size == l.Size || !l.live) {
+		if err == nil && (size >= l.Size || !l.live) {
 			return size, nil
 		}
 		if err == nil {

@@ -33,7 +33,7 @@ func (r *Replica) copyKept(ctx context.Context, kept ListedLayer) error {
 	if err != nil || size == l.Size {
 		return err
 	}
-	if lost, err := isAbsent(ctx, from.Blobs, l); lost || err != nil {
+	if lost, err := isTooShort(ctx, from.Blobs, l); lost || err != nil {
 		return err
 	}
 	l.Digest, err = computeDigest(ctx, r.reader, from.Blobs, l)
@@ -48,9 +48,11 @@ func (r *Replica) copyKept(ctx context.Context, kept ListedLayer) error {
 	if size < l.Size {
 		return r.reader.CopyKey(ctx, to.Keys, from.Blobs, l)
 	}
-	if err := verifyKept(ctx, r.reader, to.Blobs, l); err != nil { // The longer object may be the only intact copy.
-		return fmt.Errorf("the replica has a longer object with this key: %w; delete it if `pontoon backup verify NAME --deep` "+
-			"passes, or %s", err, expiryAdvice(kept))
+	err = verifyKept(ctx, r.reader, to.Blobs, l) // The longer object may be the only intact copy.
+	if errors.Is(err, blobs.ErrCorrupt) {
+		return fmt.Errorf("the replica has a longer object with other content: run `pontoon backup verify NAME --deep` for every backup; "+
+			"if one lists the layer, delete the object from the primary store, and if all pass, from the replica; otherwise %s",
+			expiryAdvice(kept))
 	}
-	return nil
+	return err
 }

@@ -119,7 +119,7 @@ func (in *inspection) compare(ctx context.Context, prefix string, nextPage pager
 		if err := errors.Join(err, ctx.Err()); err != nil {
 			return err
 		}
-		var suspects []meta.AdoptedBlob
+		var unlisted, otherSize []meta.AdoptedBlob
 		for _, last = range page {
 			key := replicaKey(last)
 			for listing && listed.Key < key {
@@ -128,12 +128,18 @@ func (in *inspection) compare(ctx context.Context, prefix string, nextPage pager
 					return err
 				}
 			}
-			matches := listed.Key == key && listed.Size == last.GetSize()
-			if !matches && !in.seen[last.Digest] {
-				suspects = append(suspects, last)
+			switch {
+			case in.seen[last.Digest]:
+			case listed.Key != key:
+				unlisted = append(unlisted, last)
+			case listed.Size != last.GetSize():
+				otherSize = append(otherSize, last)
 			}
 		}
-		present, err := in.confirm(ctx, suspects)
+		if _, err := in.confirm(ctx, otherSize); err != nil {
+			return err
+		}
+		present, err := in.confirm(ctx, unlisted)
 		if err != nil {
 			return err
 		}
