@@ -472,11 +472,11 @@ func (w *Watch) Elsewhere(ctx context.Context, key string, size int64) error {
 	if err != nil {
 		return err
 	}
-	if local[0] >= size || w.cluster.Others == nil {
+	if local[0] == size || w.cluster.Others == nil {
 		return nil
 	}
 	for _, o := range w.cluster.Others(ctx, []string{key}) {
-		if len(o.sizes) == 1 && o.sizes[0] >= size {
+		if len(o.sizes) == 1 && o.sizes[0] >= size && o.sizes[0] != local[0] {
 			return fmt.Errorf("node %s finds it in %s, but this node uses %s: %s",
 				o.Node, o.store, w.store.Load().Place, w.store.Load().Ask)
 		}

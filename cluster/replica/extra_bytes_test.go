@@ -2,7 +2,9 @@ package replica
 
 import (
 	"errors"
+	"fmt"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -111,6 +113,25 @@ func TestARemovalKeepsACopyOfADeletedLayerWithExtraBytes(t *testing.T) {
 	})
 }
 
+func TestAFillWaitsWhileTheOnlyCopyOfADeletedLayerIsTooLong(t *testing.T) {
+	withRegions(t, testTransit, "eu1", func(t *testing.T, c *testRegions) {
+		kept := c.push(20)
+		c.must(`open_backup {id: "%032x" place: "file"}`, 1)
+		c.release(kept)
+		c.extend(c.primary, kept)
+		c.addAll()
+		time.Sleep(time.Minute)
+		if !c.stores().Named("us").GetAwaitsBackups() || !c.nodes["eu1"].KeptLayersPending() {
+			t.Errorf("the fill is complete without the layer: %v", c.stores())
+		}
+		c.write(c.primary.Store, kept.Key, kept.content)
+		time.Sleep(3 * time.Minute)
+		if c.stores().Named("us").GetAwaitsBackups() || !c.regions["us"].has(kept.Layer) {
+			t.Errorf("the fill has not finished: %v", c.stores())
+		}
+	})
+}
+
 func TestASwapCopiesADeletedLayerWithExtraBytes(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *testCluster) {
 		kept := c.push(20)
@@ -134,14 +155,16 @@ func TestASwapDoesNotOverwriteADifferentLongerCopyOfADeletedLayer(t *testing.T) 
 		c.extend(c.replica, kept)
 		check(t, c.node.PrepareSwap(t.Context()))
 		c.damage(c.primary, kept)
-		if err := c.node.PrepareSwap(t.Context()); err == nil {
-			t.Error("the swap is allowed although the copies differ")
+		if err := c.node.PrepareSwap(t.Context()); !strings.Contains(fmt.Sprint(err), "backup verify") {
+			t.Errorf("the copies differ, but PrepareSwap = %v", err)
 		}
 		c.expectCopies(true, kept)
+		check(t, c.primary.Delete(t.Context(), kept.Key))
+		check(t, c.node.PrepareSwap(t.Context()))
 	})
 }
 
-func TestAFillPrefersACopyOfADeletedLayerWithTheRightSize(t *testing.T) {
+func TestAFillDoesNotCopyALongerObjectWhileTheIntactCopyIsUnavailable(t *testing.T) {
 	withRegions(t, testTransit, "eu1", func(t *testing.T, c *testRegions) {
 		kept, ap := c.push(20), c.regions["ap"]
 		c.must(`open_backup {id: "%032x" place: "file"}`, 1)
@@ -150,8 +173,11 @@ func TestAFillPrefersACopyOfADeletedLayerWithTheRightSize(t *testing.T) {
 		time.Sleep(time.Minute)
 		c.overwriteWithLonger(c.primary, kept)
 		ap.empty(t)
+		c.regions["us"].blobs.Set(blobstest.Fault{Action: "open", Before: blobs.ErrUnavailable})
 		c.must(`change_region_store {region: "ap" step: REGION_STORE_STEP_LOSE}`)
 		time.Sleep(time.Minute)
+		c.regions["us"].blobs.Set()
+		time.Sleep(2 * time.Minute)
 		if !ap.has(kept.Layer) {
 			t.Error("the refilled store has no intact copy")
 		}
@@ -177,9 +203,8 @@ func TestARemovalWaitsWhileLongerObjectsDifferFromADeletedLayer(t *testing.T) {
 		check(t, c.primary.Delete(t.Context(), kept.Key))
 		c.extend(ap.testStore, kept)
 		time.Sleep(2 * time.Minute)
-		size, _ := ap.Stat(t.Context(), kept.Key)
-		if !c.primary.has(kept.Layer) || size != kept.Size || c.stores().Named("us") != nil {
-			t.Errorf("the copies or the removal have not finished: %d bytes in ap, %v", size, c.stores())
+		if !c.primary.has(kept.Layer) || c.stores().Named("us") != nil {
+			t.Errorf("the copy or the removal has not finished: %v", c.stores())
 		}
 	})
 }

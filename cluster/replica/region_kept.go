@@ -51,7 +51,7 @@ func (k *keptLayers) covers(stores []RegionStore) bool {
 	return compared != nil && *compared == summarize(stores)
 }
 
-// KeptLayersPending reports whether Lead has found that a store lacks a deleted layer that backups need.
+// KeptLayersPending reports whether Lead has found that a store lacks a usable copy of a deleted layer that backups need.
 func (r *Regions) KeptLayersPending() bool { return r.kept.pending.Load() }
 
 // listKept calls visit concurrently for each kept layer, with the number of the stores that have it. It continues after an error
@@ -168,7 +168,6 @@ func (r *Regions) spreadKept(ctx context.Context, stores []RegionStore, kept Lis
 			targets = append(targets, s)
 		}
 	}
-	sources = append(sources, longer...)
 	for _, to := range targets {
 		var err error
 		for _, from := range sources {
@@ -180,21 +179,24 @@ func (r *Regions) spreadKept(ctx context.Context, stores []RegionStore, kept Lis
 		failures = cmp.Or(failures, err)
 	}
 	for _, s := range longer {
-		if s.ID != sources[0].ID {
-			failures = cmp.Or(failures, r.trimKept(ctx, s, sources[0], kept))
+		if err := r.checkLongerKept(ctx, s, sources, kept); err != nil {
+			r.kept.pending.Store(true)
+			failures = cmp.Or(failures, err)
 		}
 	}
 	return failures
 }
 
-// trimKept replaces a longer object with the copy in another store, but only if it starts with that copy. Otherwise either may
-// be the intact one.
-func (r *Regions) trimKept(ctx context.Context, longer, source RegionStore, kept ListedLayer) error {
-	r.kept.pending.Store(true)
-	if err := r.compareKept(ctx, longer, source, kept); err != nil || !longer.Writable() {
-		return err
+// checkLongerKept returns an error unless an object that is too long starts with a source's copy. Without a digest, it may be either
+// wrong or the only intact copy, so it is neither copied nor replaced.
+func (r *Regions) checkLongerKept(ctx context.Context, longer RegionStore, sources []RegionStore, kept ListedLayer) error {
+	if len(sources) > 0 {
+		return r.compareKept(ctx, longer, sources[0], kept)
 	}
-	return r.copyKept(ctx, longer, source, kept.Layer)
+	return fmt.Errorf("the copy of %s in region %s is too long, and older backups need it: "+
+		"run `pontoon backup verify NAME --deep` with REGISTRY_CLUSTER_REGION=%[2]s for every backup; "+
+		"if all pass without listing it, truncate it to %d bytes, and if it is readable but listed, delete it; otherwise %s",
+		kept.Key, longer.Region, kept.Size, expiryAdvice(kept))
 }
 
 // copyKept reads a layer twice. The first read computes the digest with which the second detects damage in transit.

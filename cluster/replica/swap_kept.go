@@ -26,7 +26,7 @@ func (r *Replica) PrepareSwap(ctx context.Context) error {
 	return r.CheckSwap(ctx)
 }
 
-// copyKept copies a kept layer if only the primary store has it.
+// copyKept copies a kept layer if only the primary store has it. It compares a longer object in the replica instead of replacing it.
 func (r *Replica) copyKept(ctx context.Context, kept ListedLayer) error {
 	l, from, to := kept.Layer, r.cfg.Primary, r.cfg.Replica
 	size, err := storedSize(ctx, to.Blobs, l.Key)
@@ -49,10 +49,11 @@ func (r *Replica) copyKept(ctx context.Context, kept ListedLayer) error {
 		return r.reader.CopyKey(ctx, to.Keys, from.Blobs, l)
 	}
 	err = verifyKept(ctx, r.reader, to.Blobs, l) // The longer object may be the only intact copy.
-	if errors.Is(err, blobs.ErrCorrupt) {
-		return fmt.Errorf("the replica has a longer object with other content: run `pontoon backup verify NAME --deep` for every backup; "+
-			"if one lists the layer, delete the object from the primary store, and if all pass, from the replica; otherwise %s",
-			expiryAdvice(kept))
+	if errors.Is(err, blobs.ErrCorrupt) || blobs.IsUnreadable(err) {
+		return fmt.Errorf("the replica's copy is too long, and is different or unreadable: %w; "+
+			"run `pontoon backup verify NAME --deep` for every backup; if the layer is listed under \"layers\", delete it from the "+
+			"primary store; if it is listed only under \"replica layers\" or not at all, delete it from the replica; otherwise %s",
+			err, expiryAdvice(kept))
 	}
 	return err
 }

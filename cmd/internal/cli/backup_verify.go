@@ -51,7 +51,7 @@ func newBackupVerify(a *app) *cobra.Command {
 	}
 	cmd.Flags().StringVar(&opts.to, "to", "", "point in time, as in backup restore (default: the time of NAME, otherwise latest)")
 	cmd.Flags().StringVar(&opts.cluster, "cluster", "", "`ID` of the cluster, if the location has backups of several clusters")
-	cmd.Flags().BoolVar(&opts.blobs, "blobs", false, "check that each layer is in the store and has the right size")
+	cmd.Flags().BoolVar(&opts.blobs, "blobs", false, "check that each layer is in the store and is not truncated")
 	cmd.Flags().BoolVar(&opts.deep, "deep", false, "read each layer and verify its digest")
 	a.addIdentityFlag(cmd)
 	return cmd
