@@ -121,7 +121,7 @@ func TestAFillWaitsWhileTheOnlyCopyOfADeletedLayerIsTooLong(t *testing.T) {
 		c.extend(c.primary, kept)
 		c.addAll()
 		time.Sleep(time.Minute)
-		if !c.stores().Named("us").GetAwaitsBackups() || !c.nodes["eu1"].KeptLayersPending() {
+		if !c.stores().Named("us").GetAwaitsBackups() {
 			t.Errorf("the fill is complete without the layer: %v", c.stores())
 		}
 		c.write(c.primary.Store, kept.Key, kept.content)
@@ -205,6 +205,22 @@ func TestARemovalWaitsWhileLongerObjectsDifferFromADeletedLayer(t *testing.T) {
 		time.Sleep(2 * time.Minute)
 		if !c.primary.has(kept.Layer) || c.stores().Named("us") != nil {
 			t.Errorf("the copy or the removal has not finished: %v", c.stores())
+		}
+	})
+}
+
+func TestACorruptCopyDoesNotConfirmALongerObject(t *testing.T) {
+	withRegions(t, testTransit, "eu1", func(t *testing.T, c *testRegions) {
+		kept := c.push(20)
+		c.must(`open_backup {id: "%032x" place: "file"}`, 1)
+		c.release(kept)
+		c.addAll()
+		time.Sleep(time.Minute)
+		c.overwriteWithLonger(c.regions["ap"].testStore, kept)
+		c.primary.blobs.Set(blobstest.Fault{Action: "open", Before: blobs.ErrCorrupt})
+		c.remove("us")
+		if c.stores().Named("us") == nil {
+			t.Error("the only intact copy is released")
 		}
 	})
 }

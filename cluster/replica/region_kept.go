@@ -51,7 +51,7 @@ func (k *keptLayers) covers(stores []RegionStore) bool {
 	return compared != nil && *compared == summarize(stores)
 }
 
-// KeptLayersPending reports whether Lead has found that a store lacks a usable copy of a deleted layer that backups need.
+// KeptLayersPending reports whether Lead has found that a store lacks a deleted layer that backups need.
 func (r *Regions) KeptLayersPending() bool { return r.kept.pending.Load() }
 
 // listKept calls visit concurrently for each kept layer, with the number of the stores that have it. It continues after an error
@@ -179,10 +179,7 @@ func (r *Regions) spreadKept(ctx context.Context, stores []RegionStore, kept Lis
 		failures = cmp.Or(failures, err)
 	}
 	for _, s := range longer {
-		if err := r.checkLongerKept(ctx, s, sources, kept); err != nil {
-			r.kept.pending.Store(true)
-			failures = cmp.Or(failures, err)
-		}
+		failures = cmp.Or(failures, r.checkLongerKept(ctx, s, sources, kept))
 	}
 	return failures
 }
@@ -190,13 +187,21 @@ func (r *Regions) spreadKept(ctx context.Context, stores []RegionStore, kept Lis
 // checkLongerKept returns an error unless an object that is too long starts with a source's copy. Without a digest, it may be either
 // wrong or the only intact copy, so it is neither copied nor replaced.
 func (r *Regions) checkLongerKept(ctx context.Context, longer RegionStore, sources []RegionStore, kept ListedLayer) error {
-	if len(sources) > 0 {
-		return r.compareKept(ctx, longer, sources[0], kept)
+	reader, l := r.watched[longer.Region].limited, kept.Layer
+	err := errors.New("no usable store has a copy of the right size")
+	for _, source := range sources {
+		l.Digest, err = computeDigest(ctx, reader, source.Blobs, l)
+		if err == nil {
+			err = verifyKept(ctx, reader, longer.Blobs, l)
+		}
+		if err == nil {
+			return nil
+		}
 	}
-	return fmt.Errorf("the copy of %s in region %s is too long, and older backups need it: "+
-		"run `pontoon backup verify NAME --deep` with REGISTRY_CLUSTER_REGION=%[2]s for every backup; "+
-		"if all pass without listing it, truncate it to %d bytes, and if it is readable but listed, delete it; otherwise %s",
-		kept.Key, longer.Region, kept.Size, expiryAdvice(kept))
+	return fmt.Errorf("region %s has a copy of %s, which older backups need, that is too long and is not confirmed by another region: %w; "+
+		"if you know that bytes were only appended, truncate it to %d bytes; or run `pontoon backup verify NAME --deep` with "+
+		"REGISTRY_CLUSTER_REGION set to each region, and delete only a listed bad copy; otherwise %s",
+		longer.Region, l.Key, err, l.Size, expiryAdvice(kept))
 }
 
 // copyKept reads a layer twice. The first read computes the digest with which the second detects damage in transit.

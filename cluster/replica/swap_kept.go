@@ -51,8 +51,8 @@ func (r *Replica) copyKept(ctx context.Context, kept ListedLayer) error {
 	err = verifyKept(ctx, r.reader, to.Blobs, l) // The longer object may be the only intact copy.
 	if errors.Is(err, blobs.ErrCorrupt) || blobs.IsUnreadable(err) {
 		return fmt.Errorf("the replica's copy is too long, and is different or unreadable: %w; "+
-			"run `pontoon backup verify NAME --deep` for every backup; if the layer is listed under \"layers\", delete it from the "+
-			"primary store; if it is listed only under \"replica layers\" or not at all, delete it from the replica; otherwise %s",
+			"run `pontoon backup verify NAME --deep -o json`; if the key is listed in .wrong, delete it from the primary store, "+
+			"and if it is listed only in .replica.wrong, from the replica; otherwise %s",
 			err, expiryAdvice(kept))
 	}
 	return err
