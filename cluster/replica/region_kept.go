@@ -199,8 +199,8 @@ func (r *Regions) checkLongerKept(ctx context.Context, longer RegionStore, sourc
 		}
 	}
 	return fmt.Errorf("region %s has a copy of %s, which older backups need, that is too long and is not confirmed by another region: %w; "+
-		"if you know that bytes were only appended, truncate it to %d bytes; or run `pontoon backup verify NAME --deep` with "+
-		"REGISTRY_CLUSTER_REGION set to each region, and delete only a listed bad copy; otherwise %s",
+		"if you know that bytes were only appended, truncate it to %d bytes; or run `pontoon backup verify NAME --deep` for those "+
+		"backups with REGISTRY_CLUSTER_REGION set to each region, and delete only a listed bad copy; otherwise %s",
 		longer.Region, l.Key, err, l.Size, expiryAdvice(kept))
 }
 
