@@ -160,8 +160,8 @@ func (r *Regions) Stores(ctx context.Context) (stores []RegionStore) {
 }
 
 // usableStore returns the store of a row, if this node can read it and it was not declared lost.
-func (r *Regions) usableStore(ctx context.Context, row *metav1.RegionStore) (_ RegionStore, ok bool) {
-	for _, s := range r.Stores(ctx) {
+func usableStore(stores []RegionStore, row *metav1.RegionStore) (_ RegionStore, ok bool) {
+	for _, s := range stores {
 		if s.ID == row.GetId() {
 			return s, s.Err == nil && !row.GetLost()
 		}

@@ -184,6 +184,57 @@ func TestARemovalWaitsWhileTheLastCopiesOfADeletedLayerDiffer(t *testing.T) {
 	})
 }
 
+// REGION-8
+func TestARemovalWaitsUntilOneOfSeveralStoresHasItsCopyOfADeletedLayer(t *testing.T) {
+	for _, copyInUS := range []string{"intact", "extended"} {
+		t.Run(copyInUS, func(t *testing.T) {
+			withRegions(t, testTransit, "eu1", func(t *testing.T, c *testRegions) {
+				kept, ap := c.push(20), c.regions["ap"]
+				c.must(`open_backup {id: "%032x" place: "file"}`, 1)
+				c.release(kept)
+				c.addAll()
+				time.Sleep(time.Minute)
+				c.damage(c.primary, kept)
+				c.damage(ap.testStore, kept)
+				if copyInUS == "extended" {
+					c.extend(c.regions["us"].testStore, kept)
+				}
+				c.remove("us")
+				if c.stores().Named("us") == nil {
+					t.Fatal("the only intact copy is released")
+				}
+				check(t, ap.Delete(t.Context(), kept.Key))
+				time.Sleep(2 * time.Minute)
+				if !ap.has(kept.Layer) || c.stores().Named("us") != nil {
+					t.Errorf("the copy or the removal has not finished: %v", c.stores())
+				}
+			})
+		})
+	}
+}
+
+// REGION-8
+func TestEachOfTwoConcurrentRemovalsComparesItsDeletedLayers(t *testing.T) {
+	for intact, damaged := range map[string]string{"us": "ap", "ap": "us"} {
+		t.Run(intact, func(t *testing.T) {
+			withRegions(t, testTransit, "eu1", func(t *testing.T, c *testRegions) {
+				kept := c.push(20)
+				c.must(`open_backup {id: "%032x" place: "file"}`, 1)
+				c.release(kept)
+				c.addAll()
+				time.Sleep(time.Minute)
+				c.damage(c.primary, kept)
+				c.damage(c.regions[damaged].testStore, kept)
+				c.must(`change_region_store {region: "us" step: REGION_STORE_STEP_REMOVE}`)
+				c.remove("ap")
+				if c.stores().Named(intact) == nil || c.stores().Named(damaged) != nil {
+					t.Errorf("only the removal of %s must wait: %v", intact, c.stores())
+				}
+			})
+		})
+	}
+}
+
 func TestARemovalKeepsAnIntactCopyOfADeletedLayerAfterAReadError(t *testing.T) {
 	for intact, damaged := range map[string]string{"eu": "us", "us": "eu"} {
 		t.Run(intact, func(t *testing.T) {

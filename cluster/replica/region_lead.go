@@ -167,7 +167,12 @@ func (r *Regions) Lead(ctx context.Context) error {
 	r.kept.compared.Store(nil)
 	wg.Go(func() { runStep(ctx, "copy the deleted layers that backups need", r.copyKeptLayers) })
 	wg.Go(func() { runStep(ctx, "confirm the backups of new stores", r.confirmBackups) })
-	check := &removalCheck{Regions: r, withoutCopies: map[uint64]bool{}, reads: map[string]*readProgress{}}
+	check := &removalCheck{
+		Regions:       r,
+		reads:         map[string]*readProgress{},
+		comparisons:   map[uint64]*keptProgress{},
+		withoutCopies: map[uint64]bool{},
+	}
 	wg.Go(func() {
 		runStep(ctx, "remove stores", func(ctx context.Context) error { return r.scan(ctx, check.mayAdvance) })
 	})
@@ -280,6 +285,8 @@ type removalCheck struct {
 	verified uint64
 	// reads holds the progress of verifyLastStore, by name.
 	reads map[string]*readProgress
+	// comparisons holds the progress of confirmKept, by the log index of the removal.
+	comparisons map[uint64]*keptProgress
 	// damaged has an entry for each region whose layers that listing has read.
 	damaged map[string]bool
 	// withoutCopies has the results of hasNoCopies, by the log index of the removal.
@@ -308,9 +315,15 @@ func (c *removalCheck) mayAdvance(ctx context.Context, row *metav1.RegionStore) 
 			newDamage = newDamage || !c.damaged[s.Region]
 		}
 	}
-	source, canRepair := c.usableStore(ctx, row)
+	source, canRepair := usableStore(stores, row)
 	verifyAll := canRepair && len(c.Targets(ctx)) == 1 && started > c.verified // No second copy will remain.
 	if !newDamage && !verifyAll && started <= c.removal && time.Since(c.listed) < listingMaxAge {
+		if c.comparisons[started] == nil {
+			c.comparisons[started] = &keptProgress{}
+		}
+		if canRepair && !c.comparisons[started].done { // The next call checks the other conditions again.
+			return false, c.confirmKept(ctx, source, c.comparisons[started])
+		}
 		return true, nil
 	}
 	for _, s := range c.Targets(ctx) {
@@ -319,7 +332,7 @@ func (c *removalCheck) mayAdvance(ctx context.Context, row *metav1.RegionStore) 
 		}
 		var err error
 		if verifyAll { // A failed verification changes the name, because it may concern a layer that was already read.
-			err = c.verifyLastStore(ctx, s, source, fmt.Sprint(started, s.ID, damaged[s.Region]))
+			err = c.verifyLastStore(ctx, s, fmt.Sprint(started, s.ID, damaged[s.Region]))
 		} else {
 			_, err = c.dropMissingCopies(ctx, s, Listing{Reader: c.watched[s.Region].limited, Damaged: damaged[s.Region]})
 		}

@@ -126,7 +126,7 @@ func (r *Regions) dropUnlessRepaired(ctx context.Context, s RegionStore, reader 
 // recoverLostLayers records a store's intact copies of the layers that have no recorded copy. A store that was declared lost may
 // return with them, and the scan of a fill or removal considers only recorded copies.
 func (r *Regions) recoverLostLayers(ctx context.Context, row *metav1.RegionStore) error {
-	s, usable := r.usableStore(ctx, row)
+	s, usable := usableStore(r.Stores(ctx), row)
 	if !usable {
 		return nil
 	}

@@ -51,8 +51,8 @@ func (r *Replica) copyKept(ctx context.Context, kept ListedLayer) error {
 	err = verifyKept(ctx, r.reader, to.Blobs, l) // The longer object may be the only intact copy.
 	if errors.Is(err, blobs.ErrCorrupt) || blobs.IsUnreadable(err) {
 		return fmt.Errorf("the replica's copy is too long, and is different or unreadable: %w; "+
-			"run `pontoon backup verify NAME --deep -o json` for the older backups; if only .wrong (the primary store) or only "+
-			".replica.wrong lists the key, move that copy out of its store, but keep it; otherwise %s",
+			"run `pontoon backup verify NAME --deep -o json` for the older backups; if the output has .replica, and only .wrong "+
+			"(the primary store) or only .replica.wrong lists the key, move that copy out of its store, but keep it; otherwise %s",
 			err, expiryAdvice(kept))
 	}
 	return err
