@@ -205,6 +205,11 @@ func (v *View) ScanMustAwaitBackups(store *metav1.RegionStore) bool {
 	if store.GetState() != storeFilling || !store.GetScanning() || v.system.GetVersion() >= version12 {
 		return false
 	}
+	return v.IsLastScanStep(store)
+}
+
+// IsLastScanStep reports whether the next step of a store's scan would end it.
+func (v *View) IsLastScanStep(store *metav1.RegionStore) bool {
 	_, more := v.nextScanPage(v.regionStores(), store, regionScanPage)
 	return !more
 }

@@ -5,44 +5,90 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 
 	"github.com/pontoon-registry/pontoon/blobs"
 	"github.com/pontoon-registry/pontoon/blobs/paced"
+	"github.com/pontoon-registry/pontoon/meta"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// keptProgress lets the comparison of one removal's kept layers continue after an error.
+var errNoTarget = errors.New("no other store accepts the deleted layers that backups need: add a region, or cancel the removal")
+
+// keptProgress is the state of one removal's comparison of the kept layers.
 type keptProgress struct {
-	// confirmed holds the keys of the layers that have passed, until done is true.
+	// targets holds the sorted IDs of the remaining stores. The progress is void when they change.
+	targets []uint64
+	// confirmed holds the keys of the layers that one of them has.
 	confirmed sync.Map
-	done      bool
+	// passed is true once all layers have been confirmed.
+	passed bool
 }
 
-// confirmKept checks that a remaining store has an equal copy of each kept layer in a store that is being removed (REGION-8).
-func (r *Regions) confirmKept(ctx context.Context, source RegionStore, p *keptProgress) error {
-	err := listKept(ctx, r.cfg.Ledger, r.cfg.StoreName, nil, func(l ListedLayer) (failure error) {
+// checkKept reports whether the kept layers allow the next step of a removal (REGION-8). They are compared before the first step.
+// Those that were deleted meanwhile are compared before the last.
+func (c *removalCheck) checkKept(ctx context.Context, source RegionStore, row *metav1.RegionStore) (bool, error) {
+	var isLast bool
+	err := c.localView(ctx, func(v *meta.View) error {
+		isLast = v.IsLastScanStep(row)
+		return v.Err()
+	})
+	if err != nil {
+		return false, err
+	}
+	targets := c.Targets(ctx)
+	p := c.keptProgressOf(row, targets)
+	if p.passed && !isLast {
+		return true, nil
+	}
+	err = listKept(ctx, c.cfg.Ledger, c.cfg.StoreName, nil, func(l ListedLayer) error {
 		if _, confirmed := p.confirmed.Load(l.Key); confirmed {
 			return nil
 		}
-		for _, target := range r.Targets(ctx) {
-			if target.Err != nil {
-				failure = cmp.Or(failure, storeError(target.Region, target.Err))
-				continue
-			}
-			err := r.compareKept(ctx, target, source, l)
-			if err == nil {
-				p.confirmed.Store(l.Key, true)
-				return nil
-			}
-			failure = cmp.Or(failure, err)
+		err := c.confirmKept(ctx, targets, source, l)
+		if err == nil {
+			p.confirmed.Store(l.Key, true)
 		}
-		return failure
+		return err
 	})
-	if err == nil {
-		p.done = true
-		p.confirmed.Clear()
+	if err != nil {
+		return false, err
 	}
-	return err
+	if !p.passed { // The first comparison may have taken long, so the next call checks the other conditions again.
+		p.passed = true
+		return false, nil
+	}
+	delete(c.comparisons, row.GetChanged().GetIndex())
+	return true, nil
+}
+
+func (c *removalCheck) keptProgressOf(row *metav1.RegionStore, targets []RegionStore) *keptProgress {
+	var ids []uint64
+	for _, s := range targets {
+		ids = append(ids, s.ID)
+	}
+	slices.Sort(ids)
+	removal := row.GetChanged().GetIndex()
+	if p := c.comparisons[removal]; p == nil || !slices.Equal(p.targets, ids) {
+		c.comparisons[removal] = &keptProgress{targets: ids}
+	}
+	return c.comparisons[removal]
+}
+
+// confirmKept returns an error unless one of the targets has a copy of a kept layer that equals the source's.
+func (r *Regions) confirmKept(ctx context.Context, targets []RegionStore, source RegionStore, kept ListedLayer) (failure error) {
+	for _, target := range targets {
+		err := storeError(target.Region, target.Err)
+		if err == nil {
+			err = r.compareKept(ctx, target, source, kept)
+		}
+		if err == nil {
+			return nil
+		}
+		failure = cmp.Or(failure, err)
+	}
+	return cmp.Or(failure, errNoTarget)
 }
 
 // expiryAdvice says how to end the need for a kept layer. A held backup also keeps the layers that were pushed after it.

@@ -1,6 +1,8 @@
 package replica
 
 import (
+	"cmp"
+	"slices"
 	"syscall"
 	"testing"
 	"time"
@@ -233,6 +235,84 @@ func TestEachOfTwoConcurrentRemovalsComparesItsDeletedLayers(t *testing.T) {
 			})
 		})
 	}
+}
+
+// startBlockedRemoval starts a removal of us whose scan passes one layer, and then waits for the copies of the returned one.
+func (c *testRegions) startBlockedRemoval() testLayer {
+	time.Sleep(time.Minute)
+	blocking := slices.MaxFunc([]testLayer{c.push(30), c.push(40)}, func(a, b testLayer) int { return cmp.Compare(a.Digest, b.Digest) })
+	time.Sleep(time.Minute)
+	for _, store := range []*testStore{c.primary, c.regions["ap"].testStore} {
+		store.rejectPuts(blocking.Key)
+		check(c.t, store.Delete(c.t.Context(), blocking.Key))
+	}
+	c.remove("us")
+	if c.stores().Named("us") == nil {
+		c.t.Fatal("the removal does not wait for the copies")
+	}
+	return blocking
+}
+
+// REGION-8
+func TestARemovalComparesDeletedLayersAgainAfterTheLossOfAStore(t *testing.T) {
+	withRegions(t, testTransit, "eu1", func(t *testing.T, c *testRegions) {
+		kept, ap := c.push(20), c.regions["ap"]
+		c.must(`open_backup {id: "%032x" place: "file"}`, 1)
+		c.release(kept)
+		c.addAll()
+		time.Sleep(time.Minute)
+		c.damage(c.primary, kept)
+		c.startBlockedRemoval()
+		ap.empty(t)
+		c.must(`change_region_store {region: "ap" step: REGION_STORE_STEP_LOSE}`)
+		c.primary.acceptPuts()
+		ap.acceptPuts()
+		time.Sleep(5 * time.Minute) // ap gets the damaged copy, because eu is nearest.
+		if c.stores().Named("us") == nil {
+			t.Fatal("the only intact copy is released")
+		}
+		check(t, c.primary.Delete(t.Context(), kept.Key))
+		time.Sleep(2 * time.Minute)
+		if !c.primary.has(kept.Layer) || c.stores().Named("us") != nil {
+			t.Errorf("the copy or the removal has not finished: %v", c.stores())
+		}
+	})
+}
+
+// REGION-8
+func TestARemovalCopiesALayerThatIsDeletedWhileItWaits(t *testing.T) {
+	withRegions(t, testTransit, "eu1", func(t *testing.T, c *testRegions) {
+		c.addAll()
+		kept := c.startBlockedRemoval()
+		c.must(`open_backup {id: "%032x" place: "file"}`, 1)
+		c.release(kept)
+		time.Sleep(time.Minute)
+		if c.stores().Named("us") == nil {
+			t.Fatal("the only copy is released")
+		}
+		c.primary.acceptPuts()
+		time.Sleep(2 * time.Minute)
+		if !c.primary.has(kept.Layer) || c.stores().Named("us") != nil {
+			t.Errorf("the copy or the removal has not finished: %v", c.stores())
+		}
+	})
+}
+
+// REGION-8
+func TestARemovalWaitsWhileNoStoreCanTakeADeletedLayer(t *testing.T) {
+	withRegions(t, testTransit, "eu1", func(t *testing.T, c *testRegions) {
+		kept := c.push(20)
+		c.must(`open_backup {id: "%032x" place: "file"}`, 1)
+		c.release(kept)
+		c.addAll()
+		c.remove("ap")
+		c.must(`change_region_store {region: "us" step: REGION_STORE_STEP_REMOVE}`)
+		c.must(`change_region_store {region: "eu" step: REGION_STORE_STEP_LOSE}`)
+		time.Sleep(2 * time.Minute)
+		if c.stores().Named("us") == nil {
+			t.Error("the only copy is released")
+		}
+	})
 }
 
 func TestARemovalKeepsAnIntactCopyOfADeletedLayerAfterAReadError(t *testing.T) {

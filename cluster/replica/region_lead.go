@@ -285,7 +285,7 @@ type removalCheck struct {
 	verified uint64
 	// reads holds the progress of verifyLastStore, by name.
 	reads map[string]*readProgress
-	// comparisons holds the progress of confirmKept, by the log index of the removal.
+	// comparisons holds the progress of checkKept, by the log index of the removal.
 	comparisons map[uint64]*keptProgress
 	// damaged has an entry for each region whose layers that listing has read.
 	damaged map[string]bool
@@ -318,11 +318,8 @@ func (c *removalCheck) mayAdvance(ctx context.Context, row *metav1.RegionStore) 
 	source, canRepair := usableStore(stores, row)
 	verifyAll := canRepair && len(c.Targets(ctx)) == 1 && started > c.verified // No second copy will remain.
 	if !newDamage && !verifyAll && started <= c.removal && time.Since(c.listed) < listingMaxAge {
-		if c.comparisons[started] == nil {
-			c.comparisons[started] = &keptProgress{}
-		}
-		if canRepair && !c.comparisons[started].done { // The next call checks the other conditions again.
-			return false, c.confirmKept(ctx, source, c.comparisons[started])
+		if canRepair {
+			return c.checkKept(ctx, source, row)
 		}
 		return true, nil
 	}

@@ -33,6 +33,12 @@ func (d *drill) lose(ctx context.Context, op model.Op) error {
 	}
 	if op.Mode == "remove-region" {
 		d.complete = false
+		if err == nil && !promised && differentCopies.MatchString(fmt.Sprint(d.jobProblems(ctx))) {
+			if err := d.awaitRemoval(ctx); err != nil {
+				return err
+			}
+			promised = true
+		}
 		res, listErr := d.regions().ListRegions(ctx, &adminv1.ListRegionsRequest{})
 		if listErr != nil || slices.ContainsFunc(res.GetStores(), func(s *adminv1.RegionStore) bool { return s.GetState() == "draining" }) {
 			return errors.Join(fmt.Errorf("an accepted removal has not finished: %v", res), listErr, d.jobProblems(ctx))

@@ -84,15 +84,23 @@ func (d *drill) verifyBackups(ctx context.Context) (map[string]backupReport, err
 // differentCopies matches the problem of a removal that cannot tell which copy of a deleted layer is intact.
 var differentCopies = regexp.MustCompile(`regions (\S+) and (\S+) have different copies of (\S+), which .*backup delete (\w+)`)
 
-// removeAndDelete removes a region and deletes its store. It follows the advice of the status for different copies.
+// removeAndDelete removes a region and deletes its store.
 func (d *drill) removeAndDelete(ctx context.Context, region string) error {
 	if err := startRegionRemoval(ctx, d.regions(), region); err != nil {
 		return err
 	}
+	if err := d.awaitRemoval(ctx); err != nil {
+		return err
+	}
+	return emptyDir(d.stores[region])
+}
+
+// awaitRemoval waits for the end of a removal. It follows the advice of the status for different copies.
+func (d *drill) awaitRemoval(ctx context.Context) error {
 	for { // The context limits the number of rounds.
 		err := d.command(ctx, "region list --wait 1m")
 		if err == nil {
-			return emptyDir(d.stores[region])
+			return nil
 		}
 		err = errors.Join(err, d.jobProblems(ctx))
 		match := differentCopies.FindStringSubmatch(err.Error())
