@@ -205,12 +205,13 @@ func (v *View) ScanMustAwaitBackups(store *metav1.RegionStore) bool {
 	if store.GetState() != storeFilling || !store.GetScanning() || v.system.GetVersion() >= version12 {
 		return false
 	}
-	return v.IsLastScanStep(store)
+	return v.MayEndScan(store)
 }
 
-// IsLastScanStep reports whether the next step of a store's scan would end it.
-func (v *View) IsLastScanStep(store *metav1.RegionStore) bool {
-	_, more := v.nextScanPage(v.regionStores(), store, regionScanPage)
+// MayEndScan reports whether one step could end a store's scan, if the copies that it awaits are recorded before that step is applied.
+func (v *View) MayEndScan(store *metav1.RegionStore) bool {
+	unblocked := &metav1.RegionStore{ScannedThrough: store.GetScannedThrough()}
+	_, more := v.nextScanPage(v.regionStores(), unblocked, regionScanPage)
 	return !more
 }
 

@@ -47,7 +47,7 @@
 //   - REGION-7: an older copy of a store gets the layers that it lacks. A region's nodes list its store when they start and when it
 //     returns, and every node lists a store that fails a sample. A node stops using a store that the repair does not reach.
 //   - REGION-8: the leader copies the deleted layers that are kept for backups to every store. An object that is too long is no
-//     source for a fill. The removal of a store that was not declared lost waits until a remaining store has an equal copy of each.
+//     source for a fill. A removal waits until a remaining store has an equal copy of each one that the removed store can supply.
 //   - REGION-9: from command version 12, a filled store awaits backups until all stores that accept layers are writable and have
 //     the backups, their layers and the audit archive. Before version 12, the last step of a fill's scan waits until the usable
 //     stores have them.

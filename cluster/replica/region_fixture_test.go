@@ -29,6 +29,8 @@ const linkRate = 1 << 20
 type testRegion struct {
 	*testStore
 	silent atomic.Bool
+	// hasBadLayers is true if the store has failed its verification.
+	hasBadLayers atomic.Bool
 	// cutOff is true while the region's nodes reach no other store.
 	cutOff atomic.Bool
 	// full and writesHang affect write probes, and rejected simulates a rejected upload.
@@ -96,6 +98,7 @@ func (c *testRegions) newNode(name string, transit int64) *Regions {
 		Ledger: c, StoreName: primaryName, Home: home, Stores: stores, Claim: c.claim, Peers: testPeers{c, name},
 		Cache: func() *cache.Cache { return disk }, Log: discard,
 		BackupsPending: func(context.Context) bool { return c.backupsPending.Load() },
+		HasBadLayers:   func(_ context.Context, region string) bool { return c.regions[region].hasBadLayers.Load() },
 		Imported: func(context.Context, string) ([]string, error) {
 			if c.hasImports.Load() {
 				return []string{"old"}, nil

@@ -20,18 +20,18 @@ var errNoTarget = errors.New("no other store accepts the deleted layers that bac
 type keptProgress struct {
 	// targets holds the sorted IDs of the remaining stores. The progress is void when they change.
 	targets []uint64
-	// confirmed holds the keys of the layers that one of them has.
+	// confirmed holds the keys of the layers that have passed confirmKept.
 	confirmed sync.Map
 	// passed is true once all layers have been confirmed.
 	passed bool
 }
 
 // checkKept reports whether the kept layers allow the next step of a removal (REGION-8). They are compared before the first step.
-// Those that were deleted meanwhile are compared before the last.
+// Those that were deleted meanwhile are compared before each step that may be the last.
 func (c *removalCheck) checkKept(ctx context.Context, source RegionStore, row *metav1.RegionStore) (bool, error) {
-	var isLast bool
+	var mayBeLast bool
 	err := c.localView(ctx, func(v *meta.View) error {
-		isLast = v.IsLastScanStep(row)
+		mayBeLast = v.MayEndScan(row)
 		return v.Err()
 	})
 	if err != nil {
@@ -39,7 +39,7 @@ func (c *removalCheck) checkKept(ctx context.Context, source RegionStore, row *m
 	}
 	targets := c.Targets(ctx)
 	p := c.keptProgressOf(row, targets)
-	if p.passed && !isLast {
+	if p.passed && !mayBeLast {
 		return true, nil
 	}
 	err = listKept(ctx, c.cfg.Ledger, c.cfg.StoreName, nil, func(l ListedLayer) error {
@@ -59,7 +59,6 @@ func (c *removalCheck) checkKept(ctx context.Context, source RegionStore, row *m
 		p.passed = true
 		return false, nil
 	}
-	delete(c.comparisons, row.GetChanged().GetIndex())
 	return true, nil
 }
 
@@ -76,7 +75,7 @@ func (c *removalCheck) keptProgressOf(row *metav1.RegionStore, targets []RegionS
 	return c.comparisons[removal]
 }
 
-// confirmKept returns an error unless one of the targets has a copy of a kept layer that equals the source's.
+// confirmKept returns an error if the source can supply a kept layer, and none of the targets has an equal copy.
 func (r *Regions) confirmKept(ctx context.Context, targets []RegionStore, source RegionStore, kept ListedLayer) (failure error) {
 	for _, target := range targets {
 		err := storeError(target.Region, target.Err)

@@ -280,6 +280,39 @@ func TestARemovalComparesDeletedLayersAgainAfterTheLossOfAStore(t *testing.T) {
 }
 
 // REGION-8
+func TestARemovalComparesDeletedLayersAgainAfterAFailedVerification(t *testing.T) {
+	withRegions(t, testTransit, "eu1", func(t *testing.T, c *testRegions) {
+		kept, ap := c.push(20), c.regions["ap"]
+		c.must(`open_backup {id: "%032x" place: "file"}`, 1)
+		c.release(kept)
+		c.addAll()
+		c.startBlockedRemoval()
+		c.damage(c.primary, kept)
+		c.damage(ap.testStore, kept)
+		ap.hasBadLayers.Store(true)
+		c.primary.acceptPuts()
+		ap.acceptPuts()
+		time.Sleep(5 * time.Minute)
+		if c.stores().Named("us") == nil {
+			t.Error("the only intact copy is released")
+		}
+	})
+}
+
+func TestAStepMayEndARemovalThatAwaitsACopy(t *testing.T) {
+	withRegions(t, testTransit, "eu1", func(t *testing.T, c *testRegions) {
+		c.addAll()
+		c.startBlockedRemoval()
+		check(t, c.View(t.Context(), meta.Read{}, func(v *meta.View) error {
+			if !v.MayEndScan(v.RegionStores().Named("us")) {
+				t.Error("the deleted layers would not be compared before a step that coincides with the last copy")
+			}
+			return v.Err()
+		}))
+	})
+}
+
+// REGION-8
 func TestARemovalCopiesALayerThatIsDeletedWhileItWaits(t *testing.T) {
 	withRegions(t, testTransit, "eu1", func(t *testing.T, c *testRegions) {
 		c.addAll()

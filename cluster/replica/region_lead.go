@@ -173,9 +173,7 @@ func (r *Regions) Lead(ctx context.Context) error {
 		comparisons:   map[uint64]*keptProgress{},
 		withoutCopies: map[uint64]bool{},
 	}
-	wg.Go(func() {
-		runStep(ctx, "remove stores", func(ctx context.Context) error { return r.scan(ctx, check.mayAdvance) })
-	})
+	wg.Go(func() { runStep(ctx, "remove stores", check.advanceRemovals) })
 	runStep(ctx, "queue the layers that stores lack", func(ctx context.Context) error { return r.scan(ctx, r.mayAdvanceFill) })
 	wg.Wait()
 	return nil
@@ -293,6 +291,15 @@ type removalCheck struct {
 	withoutCopies map[uint64]bool
 }
 
+func (c *removalCheck) advanceRemovals(ctx context.Context) error {
+	err := c.scan(ctx, c.mayAdvance)
+	isBeingRemoved := func(s RegionStore) bool { return s.State == metav1.RegionStoreState_REGION_STORE_STATE_DRAINING }
+	if !slices.ContainsFunc(c.Stores(ctx), isBeingRemoved) {
+		clear(c.comparisons)
+	}
+	return err
+}
+
 // mayAdvance reports whether a store is draining and its scan may continue. The scan relies on the recorded copies, so these are
 // first compared with the remaining stores.
 func (c *removalCheck) mayAdvance(ctx context.Context, row *metav1.RegionStore) (bool, error) {
@@ -340,6 +347,9 @@ func (c *removalCheck) mayAdvance(ctx context.Context, row *metav1.RegionStore) 
 	if verifyAll {
 		c.verified = started
 		clear(c.reads)
+	}
+	if newDamage { // It may include kept layers that were already confirmed.
+		clear(c.comparisons)
 	}
 	c.listed, c.removal, c.damaged = time.Now(), max(c.removal, started), damaged
 	return false, nil // The listing may have taken long, so the next call checks the other conditions again.
