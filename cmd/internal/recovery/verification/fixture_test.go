@@ -137,6 +137,15 @@ func (a countedArchive) List(ctx context.Context, prefix, after string) iter.Seq
 	return a.Archive.List(ctx, prefix, after)
 }
 
+// slowArchive takes time for each write. Otherwise a backup that one check requests could reach the replica in the same simulated
+// instant, before the next check has seen the damage there.
+type slowArchive struct{ blobs.Archive }
+
+func (a slowArchive) Put(ctx context.Context, name string, body []byte) error {
+	time.Sleep(time.Millisecond)
+	return a.Archive.Put(ctx, name, body)
+}
+
 // fixture is a registry with encrypted backups, whose backup, replica and scrub jobs are the real ones.
 type fixture struct {
 	t                    testing.TB
@@ -236,7 +245,7 @@ func (f *fixture) site(s *store, through func(context.Context) uint64) *Site {
 
 func (f *fixture) startBackups() *backup.Keeper {
 	keeper, err := backup.New(backup.Config{
-		Ledger: f.ledger, Log: f.ledger, Archive: f.cfg.Keys.Archive(f.primary.archive), Owns: succeed,
+		Ledger: f.ledger, Log: f.ledger, Archive: f.cfg.Keys.Archive(slowArchive{f.primary.archive}), Owns: succeed,
 		Logger: f.cfg.Logger, Metrics: metrics.New(),
 	})
 	must(f.t, err)
