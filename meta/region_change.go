@@ -9,12 +9,13 @@ import (
 
 // The states of a regional store. No command rewrites all blobs: a scan goes through them in pages.
 //
-//	add ──► filling ── scanned and copied ──► filled ── remove ──► draining ── scanned ──► (none)
+//	add ──► filling ── scanned and copied ──► filled ── remove ──► draining ── scanned and checked ──► (none)
 //	           ▲                                │
 //	           └──── claim ──── new ◄── lose ───┘
 //
 // The states concern only the live layers, so that the two-copy rule does not wait for backups. AwaitsBackups tracks the rest of a fill.
-// Before version 12, the leader delays the end of the scan instead.
+// A removal ends with a separate step, so that the leader can check the layers that were deleted before the scan reached them.
+// Before version 12, the leader delays the end of either scan instead.
 
 // regionScanPage is the number of blobs in one step of a scan.
 const regionScanPage = 500
@@ -59,6 +60,8 @@ func (t regions) changeStore(c *metav1.ChangeRegionStore) (*metav1.Result, error
 	case step == metav1.RegionStoreStep_REGION_STORE_STEP_CONFIRM_BACKUPS && t.tx.system.GetVersion() >= version12:
 		store.AwaitsBackups = false
 		t.save(s)
+	case step == metav1.RegionStoreStep_REGION_STORE_STEP_FINISH_REMOVAL && t.tx.system.GetVersion() >= version12:
+		t.finishRemoval(s, store)
 	default:
 		return nil, invalid(metav1.Noun_NOUN_STORE, "region %q: unknown step %d", clip(c.GetRegion()), step)
 	}
@@ -121,6 +124,19 @@ func (t regions) remove(s RegionStores, store *metav1.RegionStore) error {
 	return nil
 }
 
+// IsDrained reports whether the scan of a draining store has ended, so that its live layers have enough other copies.
+func IsDrained(store *metav1.RegionStore) bool {
+	return store.GetState() == storeDraining && !store.GetScanning()
+}
+
+// finishRemoval removes a store, unless its removal was canceled or its scan was restarted.
+func (t regions) finishRemoval(s RegionStores, store *metav1.RegionStore) {
+	if IsDrained(store) {
+		s.Stores = slices.DeleteFunc(s.Stores, func(other *metav1.RegionStore) bool { return other == store })
+		t.save(s)
+	}
+}
+
 // lose gives a store a new ID, which invalidates all its copies and the late records of further ones.
 func (t regions) lose(s RegionStores, store *metav1.RegionStore) error {
 	if len(s.GetStores()) == 1 {
@@ -143,7 +159,7 @@ func (t regions) lose(s RegionStores, store *metav1.RegionStore) error {
 func restartDrains(stores []*metav1.RegionStore) {
 	for _, store := range stores {
 		if store.GetState() == storeDraining {
-			store.ScannedThrough = nil
+			store.Scanning, store.ScannedThrough = true, nil
 		}
 	}
 }
@@ -205,11 +221,19 @@ func (v *View) ScanMustAwaitBackups(store *metav1.RegionStore) bool {
 	if store.GetState() != storeFilling || !store.GetScanning() || v.system.GetVersion() >= version12 {
 		return false
 	}
-	return v.MayEndScan(store)
+	return v.mayEndScan(store)
 }
 
-// MayEndScan reports whether one step could end a store's scan, if the copies that it awaits are recorded before that step is applied.
-func (v *View) MayEndScan(store *metav1.RegionStore) bool {
+// MayEndRemoval reports whether the next step for a draining store could end its removal.
+func (v *View) MayEndRemoval(store *metav1.RegionStore) bool {
+	if v.system.GetVersion() < version12 {
+		return v.mayEndScan(store)
+	}
+	return IsDrained(store)
+}
+
+// mayEndScan reports whether one step could end a store's scan, if the copies that it awaits are recorded before that step is applied.
+func (v *View) mayEndScan(store *metav1.RegionStore) bool {
 	unblocked := &metav1.RegionStore{ScannedThrough: store.GetScannedThrough()}
 	_, more := v.nextScanPage(v.regionStores(), unblocked, regionScanPage)
 	return !more
@@ -242,11 +266,11 @@ func (t regions) scan(s RegionStores, store *metav1.RegionStore) {
 	}
 }
 
-// save completes the fills and removals that have no work left, and writes the row.
+// save completes the fills that have no work left, and writes the row. Before version 12, it also completes the removals.
 func (t regions) save(s RegionStores) {
-	s.Stores = slices.DeleteFunc(s.Stores, func(store *metav1.RegionStore) bool {
-		return store.GetState() == storeDraining && !store.GetScanning()
-	})
+	if t.tx.system.GetVersion() < version12 {
+		s.Stores = slices.DeleteFunc(s.Stores, IsDrained)
+	}
 	for _, store := range s.GetStores() {
 		if store.GetState() == storeFilling && !store.GetScanning() && store.GetBacklog() == 0 {
 			store.State, store.Changed = storeFilled, t.tx.stamp()

@@ -34,8 +34,9 @@ type RegionsConfig struct {
 	BackupsPending func(context.Context) bool
 	// Imported returns the imported stores that serve layers from a region's bucket or directory. By default there are none.
 	Imported func(ctx context.Context, region string) ([]string, error)
-	// HasBadLayers reports whether a region's store has failed its verification. By default none has.
-	HasBadLayers func(ctx context.Context, region string) bool
+	// LastDamage returns when a verification last found new damage in a region's store, and whether the store still fails
+	// its verification. By default none has failed.
+	LastDamage func(ctx context.Context, region string) (found time.Time, isCurrent bool)
 	// ProbeWrite tests that a region's store accepts writes, and RejectedWrite returns why it has recently rejected an upload.
 	// By default, all stores accept writes.
 	ProbeWrite    func(ctx context.Context, region string) error

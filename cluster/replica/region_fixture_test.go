@@ -31,12 +31,19 @@ type testRegion struct {
 	silent atomic.Bool
 	// hasBadLayers is true if the store has failed its verification.
 	hasBadLayers atomic.Bool
+	// damageFound is the Unix time at which its verification last found a bad layer.
+	damageFound atomic.Int64
 	// cutOff is true while the region's nodes reach no other store.
 	cutOff atomic.Bool
 	// full and writesHang affect write probes, and rejected simulates a rejected upload.
 	full, writesHang, rejected atomic.Bool
 	// received counts the bytes that the region's nodes have read from other regions.
 	received atomic.Int64
+}
+
+func (r *testRegion) failVerification() {
+	r.damageFound.Store(time.Now().Unix())
+	r.hasBadLayers.Store(true)
 }
 
 // testRegions has the regions eu, us and ap, in that order of distance. A node's name starts with its region.
@@ -47,6 +54,17 @@ type testRegions struct {
 	stops   map[string]func()
 
 	backupsPending, hasImports atomic.Bool
+	// beforeStep runs once, between the proposal of the next step for a store and its application.
+	beforeStep atomic.Pointer[func()]
+}
+
+func (c *testRegions) Propose(ctx context.Context, command *metav1.Command) (*metav1.Result, error) {
+	if command.GetChangeRegionStore() != nil {
+		if run := c.beforeStep.Swap(nil); run != nil {
+			(*run)()
+		}
+	}
+	return c.testCluster.Propose(ctx, command)
 }
 
 // withRegions runs a test in simulated time. No store is added yet, eu has the layers, and the first node leads.
@@ -98,7 +116,9 @@ func (c *testRegions) newNode(name string, transit int64) *Regions {
 		Ledger: c, StoreName: primaryName, Home: home, Stores: stores, Claim: c.claim, Peers: testPeers{c, name},
 		Cache: func() *cache.Cache { return disk }, Log: discard,
 		BackupsPending: func(context.Context) bool { return c.backupsPending.Load() },
-		HasBadLayers:   func(_ context.Context, region string) bool { return c.regions[region].hasBadLayers.Load() },
+		LastDamage: func(_ context.Context, region string) (time.Time, bool) {
+			return time.Unix(c.regions[region].damageFound.Load(), 0), c.regions[region].hasBadLayers.Load()
+		},
 		Imported: func(context.Context, string) ([]string, error) {
 			if c.hasImports.Load() {
 				return []string{"old"}, nil

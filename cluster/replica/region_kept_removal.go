@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"sync"
 
 	"github.com/pontoon-registry/pontoon/blobs"
@@ -18,8 +17,8 @@ var errNoTarget = errors.New("no other store accepts the deleted layers that bac
 
 // keptProgress is the state of one removal's comparison of the kept layers.
 type keptProgress struct {
-	// targets holds the sorted IDs of the remaining stores. The progress is void when they change.
-	targets []uint64
+	// targets is the result of summarizeDamage for the remaining stores. The progress is void when it changes.
+	targets string
 	// confirmed holds the keys of the layers that have passed confirmKept.
 	confirmed sync.Map
 	// passed is true once all layers have been confirmed.
@@ -31,14 +30,14 @@ type keptProgress struct {
 func (c *removalCheck) checkKept(ctx context.Context, source RegionStore, row *metav1.RegionStore) (bool, error) {
 	var mayBeLast bool
 	err := c.localView(ctx, func(v *meta.View) error {
-		mayBeLast = v.MayEndScan(row)
+		mayBeLast = v.MayEndRemoval(row)
 		return v.Err()
 	})
 	if err != nil {
 		return false, err
 	}
 	targets := c.Targets(ctx)
-	p := c.keptProgressOf(row, targets)
+	p := c.keptProgressOf(row, c.summarizeDamage(ctx, targets...))
 	if p.passed && !mayBeLast {
 		return true, nil
 	}
@@ -59,18 +58,14 @@ func (c *removalCheck) checkKept(ctx context.Context, source RegionStore, row *m
 		p.passed = true
 		return false, nil
 	}
-	return true, nil
+	isUnchanged := p.targets == c.summarizeDamage(ctx, c.Targets(ctx)...)
+	return isUnchanged && !c.mayLackBackups(ctx, c.Stores(ctx)), nil
 }
 
-func (c *removalCheck) keptProgressOf(row *metav1.RegionStore, targets []RegionStore) *keptProgress {
-	var ids []uint64
-	for _, s := range targets {
-		ids = append(ids, s.ID)
-	}
-	slices.Sort(ids)
+func (c *removalCheck) keptProgressOf(row *metav1.RegionStore, targets string) *keptProgress {
 	removal := row.GetChanged().GetIndex()
-	if p := c.comparisons[removal]; p == nil || !slices.Equal(p.targets, ids) {
-		c.comparisons[removal] = &keptProgress{targets: ids}
+	if p := c.comparisons[removal]; p == nil || p.targets != targets {
+		c.comparisons[removal] = &keptProgress{targets: targets}
 	}
 	return c.comparisons[removal]
 }

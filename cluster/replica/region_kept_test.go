@@ -2,6 +2,7 @@ package replica
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 	"syscall"
 	"testing"
@@ -237,8 +238,8 @@ func TestEachOfTwoConcurrentRemovalsComparesItsDeletedLayers(t *testing.T) {
 	}
 }
 
-// startBlockedRemoval starts a removal of us whose scan passes one layer, and then waits for the copies of the returned one.
-func (c *testRegions) startBlockedRemoval() testLayer {
+// pushOnlyInUS pushes two layers. The removal of us can pass one, and must then wait for copies of the returned one.
+func (c *testRegions) pushOnlyInUS() testLayer {
 	time.Sleep(time.Minute)
 	blocking := slices.MaxFunc([]testLayer{c.push(30), c.push(40)}, func(a, b testLayer) int { return cmp.Compare(a.Digest, b.Digest) })
 	time.Sleep(time.Minute)
@@ -246,27 +247,34 @@ func (c *testRegions) startBlockedRemoval() testLayer {
 		store.rejectPuts(blocking.Key)
 		check(c.t, store.Delete(c.t.Context(), blocking.Key))
 	}
+	return blocking
+}
+
+// startWaitingComparison starts a removal of us that confirms one deleted layer, and waits because the copies of another differ.
+// eu has a damaged copy of both.
+func (c *testRegions) startWaitingComparison() (confirmed, differing testLayer) {
+	confirmed, differing = c.push(20), c.push(30)
+	c.must(`open_backup {id: "%032x" place: "file"}`, 1)
+	c.release(confirmed, differing)
+	c.addAll()
+	time.Sleep(time.Minute)
+	c.damage(c.primary, confirmed)
+	c.damage(c.primary, differing)
+	c.damage(c.regions["ap"].testStore, differing)
 	c.remove("us")
 	if c.stores().Named("us") == nil {
-		c.t.Fatal("the removal does not wait for the copies")
+		c.t.Fatal("the removal does not wait for an equal copy")
 	}
-	return blocking
+	return confirmed, differing
 }
 
 // REGION-8
 func TestARemovalComparesDeletedLayersAgainAfterTheLossOfAStore(t *testing.T) {
 	withRegions(t, testTransit, "eu1", func(t *testing.T, c *testRegions) {
-		kept, ap := c.push(20), c.regions["ap"]
-		c.must(`open_backup {id: "%032x" place: "file"}`, 1)
-		c.release(kept)
-		c.addAll()
-		time.Sleep(time.Minute)
-		c.damage(c.primary, kept)
-		c.startBlockedRemoval()
-		ap.empty(t)
+		kept, differing := c.startWaitingComparison()
+		c.regions["ap"].empty(t)
 		c.must(`change_region_store {region: "ap" step: REGION_STORE_STEP_LOSE}`)
-		c.primary.acceptPuts()
-		ap.acceptPuts()
+		c.write(c.primary.Store, differing.Key, differing.content)
 		time.Sleep(5 * time.Minute) // ap gets the damaged copy, because eu is nearest.
 		if c.stores().Named("us") == nil {
 			t.Fatal("the only intact copy is released")
@@ -281,17 +289,86 @@ func TestARemovalComparesDeletedLayersAgainAfterTheLossOfAStore(t *testing.T) {
 
 // REGION-8
 func TestARemovalComparesDeletedLayersAgainAfterAFailedVerification(t *testing.T) {
-	withRegions(t, testTransit, "eu1", func(t *testing.T, c *testRegions) {
-		kept, ap := c.push(20), c.regions["ap"]
-		c.must(`open_backup {id: "%032x" place: "file"}`, 1)
-		c.release(kept)
+	for _, failure := range []string{"first", "second", "already over"} {
+		t.Run(failure, func(t *testing.T) {
+			withRegions(t, testTransit, "eu1", func(t *testing.T, c *testRegions) {
+				ap := c.regions["ap"]
+				if failure == "second" {
+					ap.failVerification()
+				}
+				kept, differing := c.startWaitingComparison()
+				c.damage(ap.testStore, kept)
+				ap.failVerification()
+				ap.hasBadLayers.Store(failure != "already over")
+				c.write(ap.Store, differing.Key, differing.content)
+				time.Sleep(5 * time.Minute)
+				if c.stores().Named("us") == nil {
+					t.Fatal("the only intact copy is released")
+				}
+				check(t, ap.Delete(t.Context(), kept.Key))
+				time.Sleep(2 * time.Minute)
+				if !ap.has(kept.Layer) || c.stores().Named("us") != nil {
+					t.Errorf("the copy or the removal has not finished: %v", c.stores())
+				}
+			})
+		})
+	}
+}
+
+// REGION-4
+func TestARemovalReadsAStoreAgainIfItsVerificationFindsMoreDamage(t *testing.T) {
+	for name, isCurrent := range map[string]bool{"current": true, "already over": false} {
+		t.Run(name, func(t *testing.T) {
+			withRegions(t, testTransit, "eu1", func(t *testing.T, c *testRegions) {
+				live, ap := c.push(50), c.regions["ap"]
+				ap.failVerification()
+				_, differing := c.startWaitingComparison()
+				c.damage(ap.testStore, live)
+				ap.failVerification()
+				ap.hasBadLayers.Store(isCurrent)
+				c.write(ap.Store, differing.Key, differing.content)
+				time.Sleep(5 * time.Minute)
+				c.expectIn("ap", live)
+			})
+		})
+	}
+}
+
+func TestBeforeFinalizationAStepMayEndARemovalThatAwaitsACopy(t *testing.T) {
+	withRegionsAt(t, meta.StoreIdentityVersion-1, testTransit, "eu1", func(t *testing.T, c *testRegions) {
 		c.addAll()
-		c.startBlockedRemoval()
+		c.pushOnlyInUS()
+		c.remove("us")
+		c.view(func(v *meta.View) {
+			if row := v.RegionStores().Named("us"); row == nil || !v.MayEndRemoval(row) {
+				t.Errorf("the deleted layers would not be compared before a step that coincides with the last copy: %v", row)
+			}
+		})
+	})
+}
+
+// REGION-8
+func TestARemovalNoticesDamageThatIsFoundDuringItsLastComparison(t *testing.T) {
+	withRegions(t, testTransit, "eu1", func(t *testing.T, c *testRegions) {
+		kept, large, ap := c.push(20), c.push(8*linkRate), c.regions["ap"]
+		c.must(`open_backup {id: "%032x" place: "file"}`, 1)
+		c.addAll()
+		time.Sleep(2 * time.Minute)
 		c.damage(c.primary, kept)
+		c.must(`change_region_store {region: "us" step: REGION_STORE_STEP_REMOVE}`)
+		released := make(chan struct{})
+		c.beforeStep.Store(new(func() {
+			defer close(released)
+			c.release(kept, large)
+		}))
+		select {
+		case <-released:
+		case <-time.After(time.Minute):
+			t.Fatal("no step was proposed")
+		}
+		time.Sleep(4 * time.Second) // The leader reads the large layer for 8 s.
 		c.damage(ap.testStore, kept)
-		ap.hasBadLayers.Store(true)
-		c.primary.acceptPuts()
-		ap.acceptPuts()
+		ap.failVerification()
 		time.Sleep(5 * time.Minute)
 		if c.stores().Named("us") == nil {
 			t.Error("the only intact copy is released")
@@ -299,29 +376,17 @@ func TestARemovalComparesDeletedLayersAgainAfterAFailedVerification(t *testing.T
 	})
 }
 
-func TestAStepMayEndARemovalThatAwaitsACopy(t *testing.T) {
-	withRegions(t, testTransit, "eu1", func(t *testing.T, c *testRegions) {
-		c.addAll()
-		c.startBlockedRemoval()
-		check(t, c.View(t.Context(), meta.Read{}, func(v *meta.View) error {
-			if !v.MayEndScan(v.RegionStores().Named("us")) {
-				t.Error("the deleted layers would not be compared before a step that coincides with the last copy")
-			}
-			return v.Err()
-		}))
-	})
-}
-
 // REGION-8
-func TestARemovalCopiesALayerThatIsDeletedWhileItWaits(t *testing.T) {
+func TestARemovalCopiesALayerThatIsDeletedJustBeforeAStepIsApplied(t *testing.T) {
 	withRegions(t, testTransit, "eu1", func(t *testing.T, c *testRegions) {
 		c.addAll()
-		kept := c.startBlockedRemoval()
+		kept := c.pushOnlyInUS()
 		c.must(`open_backup {id: "%032x" place: "file"}`, 1)
-		c.release(kept)
+		c.must(`change_region_store {region: "us" step: REGION_STORE_STEP_REMOVE}`)
+		c.beforeStep.Store(new(func() { c.release(kept) }))
 		time.Sleep(time.Minute)
-		if c.stores().Named("us") == nil {
-			t.Fatal("the only copy is released")
+		if c.beforeStep.Load() != nil || c.stores().Named("us") == nil {
+			t.Fatalf("no step was proposed, or the only copy is released: %v", c.stores())
 		}
 		c.primary.acceptPuts()
 		time.Sleep(2 * time.Minute)
@@ -329,6 +394,30 @@ func TestARemovalCopiesALayerThatIsDeletedWhileItWaits(t *testing.T) {
 			t.Errorf("the copy or the removal has not finished: %v", c.stores())
 		}
 	})
+}
+
+// REGION-8
+func TestARemovalCopiesALayerThatIsDeletedWhileItWaits(t *testing.T) {
+	for _, version := range []uint32{meta.StoreIdentityVersion - 1, meta.NewestVersion} {
+		t.Run(fmt.Sprint(version), func(t *testing.T) {
+			withRegionsAt(t, version, testTransit, "eu1", func(t *testing.T, c *testRegions) {
+				c.addAll()
+				kept := c.pushOnlyInUS()
+				c.remove("us")
+				c.must(`open_backup {id: "%032x" place: "file"}`, 1)
+				c.release(kept)
+				time.Sleep(time.Minute)
+				if c.stores().Named("us") == nil {
+					t.Fatal("the only copy is released")
+				}
+				c.primary.acceptPuts()
+				time.Sleep(2 * time.Minute)
+				if !c.primary.has(kept.Layer) || c.stores().Named("us") != nil {
+					t.Errorf("the copy or the removal has not finished: %v", c.stores())
+				}
+			})
+		})
+	}
 }
 
 // REGION-8

@@ -23,8 +23,6 @@ const (
 	markTimeout = time.Minute
 	// scanPause is the pause between the steps of a scan, which leaves the log to pushes.
 	scanPause = 20 * time.Millisecond
-	// listingMaxAge is how long a removal relies on a listing of the remaining stores.
-	listingMaxAge = time.Hour
 )
 
 // Prepare checks a region's store and writes its markers. It returns the command that adds the store to the cluster.
@@ -238,13 +236,13 @@ func (r *Regions) mayAdvanceFill(ctx context.Context, row *metav1.RegionStore) (
 	return !r.mayLackBackups(ctx, stores), nil
 }
 
-// scan proposes steps of the selected stores' scans until none can make progress.
+// scan proposes the steps of the selected stores' fills or removals until none can make progress.
 func (r *Regions) scan(ctx context.Context, selects func(context.Context, *metav1.RegionStore) (bool, error)) error {
 	for {
 		var rows []*metav1.RegionStore
 		failures := r.localView(ctx, func(v *meta.View) error {
 			for _, row := range v.RegionStores().GetStores() {
-				if v.CanScanRegion(row) {
+				if v.CanScanRegion(row) || meta.IsDrained(row) {
 					rows = append(rows, row)
 				}
 			}
@@ -253,12 +251,9 @@ func (r *Regions) scan(ctx context.Context, selects func(context.Context, *metav
 		advanced := false
 		for _, row := range rows {
 			selected, err := selects(ctx, row)
-			if selected && len(row.GetScannedThrough()) == 0 {
-				err = r.recoverLostLayers(ctx, row)
-			}
 			if selected && err == nil {
 				advanced = true
-				err = r.propose(ctx, r.change(row.GetRegion(), 0, metav1.RegionStoreStep_REGION_STORE_STEP_SCAN))
+				err = r.advance(ctx, row)
 			}
 			failures = errors.Join(failures, err)
 		}
@@ -269,144 +264,21 @@ func (r *Regions) scan(ctx context.Context, selects func(context.Context, *metav
 	}
 }
 
+// advance proposes the next step of a store's fill or removal.
+func (r *Regions) advance(ctx context.Context, row *metav1.RegionStore) error {
+	if meta.IsDrained(row) {
+		return r.propose(ctx, r.change(row.GetRegion(), 0, metav1.RegionStoreStep_REGION_STORE_STEP_FINISH_REMOVAL))
+	}
+	if len(row.GetScannedThrough()) == 0 {
+		if err := r.recoverLostLayers(ctx, row); err != nil {
+			return err
+		}
+	}
+	return r.propose(ctx, r.change(row.GetRegion(), 0, metav1.RegionStoreStep_REGION_STORE_STEP_SCAN))
+}
+
 func isDraining(row *metav1.RegionStore) bool {
 	return row.GetState() == metav1.RegionStoreState_REGION_STORE_STATE_DRAINING
-}
-
-// removalCheck enforces REGION-4. One goroutine uses it.
-type removalCheck struct {
-	*Regions
-	// listed is the time of the last listing, and removal the log index of the newest removal that it covers.
-	listed  time.Time
-	removal uint64
-	// verified is the log index of the newest removal for which the only remaining store was read.
-	verified uint64
-	// reads holds the progress of verifyLastStore, by name.
-	reads map[string]*readProgress
-	// comparisons holds the progress of checkKept, by the log index of the removal.
-	comparisons map[uint64]*keptProgress
-	// damaged has an entry for each region whose layers that listing has read.
-	damaged map[string]bool
-	// withoutCopies has the results of hasNoCopies, by the log index of the removal.
-	withoutCopies map[uint64]bool
-}
-
-func (c *removalCheck) advanceRemovals(ctx context.Context) error {
-	err := c.scan(ctx, c.mayAdvance)
-	isBeingRemoved := func(s RegionStore) bool { return s.State == metav1.RegionStoreState_REGION_STORE_STATE_DRAINING }
-	if !slices.ContainsFunc(c.Stores(ctx), isBeingRemoved) {
-		clear(c.comparisons)
-	}
-	return err
-}
-
-// mayAdvance reports whether a store is draining and its scan may continue. The scan relies on the recorded copies, so these are
-// first compared with the remaining stores.
-func (c *removalCheck) mayAdvance(ctx context.Context, row *metav1.RegionStore) (bool, error) {
-	if !isDraining(row) {
-		return false, nil
-	}
-	stores := c.Stores(ctx)
-	if err := c.checkSource(ctx, stores, row); err != nil || c.mayLackBackups(ctx, stores) {
-		c.listed = time.Time{}
-		return false, err
-	}
-	if err := c.checkNoImports(ctx, row.GetRegion()); err != nil {
-		return false, err
-	}
-	started := row.GetChanged().GetIndex()
-	damaged, newDamage := map[string]bool{}, false
-	for _, s := range c.Targets(ctx) {
-		if c.cfg.HasBadLayers != nil && c.cfg.HasBadLayers(ctx, s.Region) {
-			damaged[s.Region] = true
-			newDamage = newDamage || !c.damaged[s.Region]
-		}
-	}
-	source, canRepair := usableStore(stores, row)
-	verifyAll := canRepair && len(c.Targets(ctx)) == 1 && started > c.verified // No second copy will remain.
-	if !newDamage && !verifyAll && started <= c.removal && time.Since(c.listed) < listingMaxAge {
-		if canRepair {
-			return c.checkKept(ctx, source, row)
-		}
-		return true, nil
-	}
-	for _, s := range c.Targets(ctx) {
-		if s.Err != nil {
-			return false, storeError(s.Region, s.Err)
-		}
-		var err error
-		if verifyAll { // A failed verification changes the name, because it may concern a layer that was already read.
-			err = c.verifyLastStore(ctx, s, fmt.Sprint(started, s.ID, damaged[s.Region]))
-		} else {
-			_, err = c.dropMissingCopies(ctx, s, Listing{Reader: c.watched[s.Region].limited, Damaged: damaged[s.Region]})
-		}
-		if err != nil {
-			return false, err
-		}
-	}
-	if verifyAll {
-		c.verified = started
-		clear(c.reads)
-	}
-	if newDamage { // It may include kept layers that were already confirmed.
-		clear(c.comparisons)
-	}
-	c.listed, c.removal, c.damaged = time.Now(), max(c.removal, started), damaged
-	return false, nil // The listing may have taken long, so the next call checks the other conditions again.
-}
-
-// checkSource returns an error while a draining store is unusable, because the comparisons of the backups, their layers and the audit
-// archive then omit it. A store that was declared lost is exempt. Older command versions do not record the declaration, but it
-// leaves the store without recorded copies.
-func (c *removalCheck) checkSource(ctx context.Context, stores []RegionStore, row *metav1.RegionStore) error {
-	isUnusable := func(s RegionStore) bool { return s.Region == row.GetRegion() && !s.mayRespond() }
-	removal := row.GetChanged().GetIndex()
-	if row.GetLost() || c.withoutCopies[removal] || !slices.ContainsFunc(stores, isUnusable) {
-		return nil
-	}
-	system, _, err := c.currentStores(ctx)
-	if err == nil && system.GetVersion() < meta.StoreIdentityVersion {
-		c.withoutCopies[removal], err = c.hasNoCopies(ctx, row.GetRegion())
-	}
-	if err != nil || c.withoutCopies[removal] {
-		return err
-	}
-	return storeError(row.GetRegion(), fmt.Errorf("its removal waits until it can be read: "+
-		"repair it; if it is destroyed, run `pontoon region declare-lost %s`", row.GetRegion()))
-}
-
-// hasNoCopies reports whether no layer has a recorded copy in a region's store.
-func (r *Regions) hasNoCopies(ctx context.Context, region string) (bool, error) {
-	var cursor *metav1.ScrubCursor
-	for more, found := true, false; more; {
-		health.Progress(ctx)
-		err := r.localView(ctx, func(v *meta.View) (err error) {
-			var page []meta.ScrubLayer
-			page, more, err = v.ScrubLayers(cursor, meta.ScrubSlices, pageSize)
-			if more {
-				cursor = page[len(page)-1].Cursor()
-			}
-			stores := v.RegionStores()
-			isFirst := stores.Named(region).GetId() == stores.GetFirst()
-			found = isFirst || slices.ContainsFunc(page, func(l meta.ScrubLayer) bool { return stores.Has(l.Blob, region) })
-			return errors.Join(err, context.Cause(ctx))
-		})
-		if found || err != nil {
-			return false, err
-		}
-	}
-	return true, nil
-}
-
-func (r *Regions) checkNoImports(ctx context.Context, region string) error {
-	if r.cfg.Imported == nil {
-		return nil
-	}
-	names, err := r.cfg.Imported(ctx, region)
-	if len(names) > 0 {
-		err = fmt.Errorf("it has layers that were imported in place: run `pontoon import migrate %s`", names[0])
-	}
-	return storeError(region, err)
 }
 
 // mayLackBackups reports whether a store that accepts layers may lack backups, their layers or audit records that another store has.

@@ -87,17 +87,19 @@ func (in *Inventory) listRemaining(
 
 // hasBadLayers reports whether one of the cluster's own stores has failed its verification.
 func (in *Inventory) hasBadLayers(ctx context.Context, s listedStore) bool {
+	resource := jobs.Store
 	switch s.role {
 	case succession.Regional:
-		return in.regionHasBadLayers(ctx, s.region)
+		resource = jobs.Region + s.region
 	case succession.Replica:
-		return verification.HasBadLayers(ctx, in.member.node, jobs.Replica)
+		resource = jobs.Replica
 	}
-	return verification.HasBadLayers(ctx, in.member.node, jobs.Store)
+	_, isCurrent := verification.LastDamage(ctx, in.member.node, resource)
+	return isCurrent
 }
 
-func (in *Inventory) regionHasBadLayers(ctx context.Context, region string) bool {
-	return verification.HasBadLayers(ctx, in.member.node, jobs.Region+region)
+func (in *Inventory) lastDamageInRegion(ctx context.Context, region string) (found time.Time, isCurrent bool) {
+	return verification.LastDamage(ctx, in.member.node, jobs.Region+region)
 }
 
 // OnlyInRegion implements admin.Inventory.

@@ -53,7 +53,7 @@ func (m *Member) openRegions() {
 		},
 		BackupsPending: m.backupCopiesPending,
 		Imported:       m.Inventory.ImportedInRegion,
-		HasBadLayers:   m.Inventory.regionHasBadLayers,
+		LastDamage:     m.Inventory.lastDamageInRegion,
 		ProbeWrite:     probeWrite,
 		CopyFailed:     func(region string) { m.Stores.Regional[region].uploads.copyFailed.Store(true) },
 		RejectedWrite: func(region string) error {

@@ -211,7 +211,7 @@ func open(ctx context.Context, s *Site, f facts) (through uint64, err error) {
 func (j *Job) probeOrVerify(ctx context.Context, c *check, a *attempt, onRequest bool) {
 	r := &a.result
 	if setup := j.setup(c.site, a.facts); r.Setup != setup {
-		*r = result{Setup: setup}
+		*r = result{Setup: setup, DamageFound: r.DamageFound}
 	}
 	failed := r.Problem != ""
 	due := !time.Now().Before(r.due(j.cfg.Interval))

@@ -37,7 +37,7 @@ func (j *Job) probeLayers(ctx context.Context, a *attempt) error {
 	}
 	bad, err := j.firstBad(ctx, a, sample, 0, checkSize)
 	if bad != nil && bad.fault != paced.Intact {
-		a.result.Suspect = bad.Digest.Bytes()
+		a.result.noteBadLayer(bad.Digest)
 		return fmt.Errorf("%w: %w", errChanged, err)
 	}
 	if err == nil {
@@ -70,7 +70,7 @@ func (j *Job) verifyLayers(ctx context.Context, a *attempt) error {
 	if errors.Is(err, blobs.ErrUnavailable) {
 		return err
 	}
-	a.result.Suspect = bad.Digest.Bytes()
+	a.result.noteBadLayer(bad.Digest)
 	return errors.Join(err, j.repairLayers(ctx, a, bad))
 }
 

@@ -35,6 +35,8 @@ type result struct {
 	Extent backup.Extent `json:"extent,omitzero"`
 	// Marked is true once Site.Directory has received its marker.
 	Marked bool `json:"marked,omitempty"`
+	// DamageFound is when Suspect last got a new value.
+	DamageFound time.Time `json:"damage_found,omitzero"`
 
 	// The other fields are set only after a failure.
 	Problem      string    `json:"problem,omitempty"`
@@ -48,10 +50,17 @@ type result struct {
 	Suspect []byte `json:"suspect,omitempty"`
 }
 
+// noteBadLayer makes a layer the suspect.
+func (r *result) noteBadLayer(d meta.Digest) {
+	if meta.Digest(r.Suspect) != d {
+		r.Suspect, r.DamageFound = d.Bytes(), time.Now()
+	}
+}
+
 // finish records the outcome of the verification.
 func (r *result) finish(err error) {
 	if err == nil {
-		*r = result{Setup: r.Setup, Began: r.Began, Extent: r.Extent, Marked: r.Marked}
+		*r = result{Setup: r.Setup, Began: r.Began, Extent: r.Extent, Marked: r.Marked, DamageFound: r.DamageFound}
 		return
 	}
 	text := strings.ReplaceAll(err.Error(), "\n", "; ")
@@ -90,16 +99,20 @@ func readResults(ctx context.Context, ledger meta.Ledger, read meta.Read) (saved
 	return saved, nil
 }
 
-// HasBadLayers reports whether the last verification has found a bad layer in a store, or its result cannot be read. resource names
-// the store as in a JobProblem. Any node can call it.
-func HasBadLayers(ctx context.Context, ledger meta.Ledger, resource string) bool {
+// LastDamage returns when a verification last found new damage in a store. isCurrent is true if the last verification has found
+// a bad layer, or its result cannot be read. resource names the store as in a JobProblem. Any node can call it.
+func LastDamage(ctx context.Context, ledger meta.Ledger, resource string) (found time.Time, isCurrent bool) {
 	saved, err := readResults(ctx, ledger, meta.Read{Local: true})
 	for _, r := range saved {
-		if r.Resource == resource && len(r.Suspect) > 0 {
-			return true
+		if r.Resource != resource {
+			continue
 		}
+		if r.DamageFound.After(found) {
+			found = r.DamageFound
+		}
+		isCurrent = isCurrent || len(r.Suspect) > 0
 	}
-	return err != nil
+	return found, isCurrent || err != nil
 }
 
 // load reads the results of the previous leader.

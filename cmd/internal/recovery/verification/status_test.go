@@ -33,6 +33,34 @@ func TestAnUnreadableLargeLayerFailsUntilItCanBeRead(t *testing.T) {
 	})
 }
 
+func TestTheTimeOfDamageChangesOnlyWithAnotherBadLayer(t *testing.T) {
+	run(t, func(t *testing.T, f *fixture) {
+		keys := f.pushMany(2)
+		f.cfg.MayScrub = false
+		f.lead()
+		var last time.Time
+		expect := func(when string, wantNew, wantCurrent bool) {
+			t.Helper()
+			time.Sleep(time.Minute)
+			found, isCurrent := LastDamage(t.Context(), f.cfg.Ledger, jobs.Replica)
+			if isNew := !found.Equal(last); isNew != wantNew || isCurrent != wantCurrent {
+				t.Errorf("%s: got new = %t and current = %t", when, isNew, isCurrent)
+			}
+			last = found
+		}
+		f.second.archived.Store(meta.ReplicaKey(keys[0]), true)
+		f.verify(1)
+		expect("after the first failure", true, true)
+		expect("after retries", false, true)
+		f.second.archived.Store(meta.ReplicaKey(keys[1]), true)
+		f.second.archived.Delete(meta.ReplicaKey(keys[0]))
+		expect("after another layer has failed", true, true)
+		f.second.archived.Clear()
+		f.await(all)
+		expect("after the repair", false, false)
+	})
+}
+
 func TestANewLifecycleRuleIsAProblemWithinAnHour(t *testing.T) {
 	run(t, func(_ *testing.T, f *fixture) {
 		var expires atomic.Bool

@@ -30,7 +30,7 @@ const (
 	// The store is in use, and receives the layers from before it was added.
 	RegionStoreState_REGION_STORE_STATE_FILLING RegionStoreState = 2
 	RegionStoreState_REGION_STORE_STATE_FILLED  RegionStoreState = 3
-	// The store is only read. It is removed when its layers have enough other copies.
+	// The store is only read. It is removed after its scan has found enough other copies of its layers.
 	RegionStoreState_REGION_STORE_STATE_DRAINING RegionStoreState = 4
 )
 
@@ -95,6 +95,8 @@ const (
 	RegionStoreStep_REGION_STORE_STEP_SCAN RegionStoreStep = 5
 	// The leader has made the copies for which awaits_backups was set. Since version 12.
 	RegionStoreStep_REGION_STORE_STEP_CONFIRM_BACKUPS RegionStoreStep = 6
+	// The leader has checked a draining store after the end of its scan. Since version 12.
+	RegionStoreStep_REGION_STORE_STEP_FINISH_REMOVAL RegionStoreStep = 7
 )
 
 // Enum value maps for RegionStoreStep.
@@ -107,6 +109,7 @@ var (
 		4: "REGION_STORE_STEP_CLAIM",
 		5: "REGION_STORE_STEP_SCAN",
 		6: "REGION_STORE_STEP_CONFIRM_BACKUPS",
+		7: "REGION_STORE_STEP_FINISH_REMOVAL",
 	}
 	RegionStoreStep_value = map[string]int32{
 		"REGION_STORE_STEP_UNSPECIFIED":     0,
@@ -116,6 +119,7 @@ var (
 		"REGION_STORE_STEP_CLAIM":           4,
 		"REGION_STORE_STEP_SCAN":            5,
 		"REGION_STORE_STEP_CONFIRM_BACKUPS": 6,
+		"REGION_STORE_STEP_FINISH_REMOVAL":  7,
 	}
 )
 
@@ -555,7 +559,7 @@ const file_pontoon_meta_v1_region_proto_rawDesc = "" +
 	"\x16REGION_STORE_STATE_NEW\x10\x01\x12\x1e\n" +
 	"\x1aREGION_STORE_STATE_FILLING\x10\x02\x12\x1d\n" +
 	"\x19REGION_STORE_STATE_FILLED\x10\x03\x12\x1f\n" +
-	"\x1bREGION_STORE_STATE_DRAINING\x10\x04*\xe9\x01\n" +
+	"\x1bREGION_STORE_STATE_DRAINING\x10\x04*\x8f\x02\n" +
 	"\x0fRegionStoreStep\x12!\n" +
 	"\x1dREGION_STORE_STEP_UNSPECIFIED\x10\x00\x12\x19\n" +
 	"\x15REGION_STORE_STEP_ADD\x10\x01\x12\x1c\n" +
@@ -563,7 +567,8 @@ const file_pontoon_meta_v1_region_proto_rawDesc = "" +
 	"\x16REGION_STORE_STEP_LOSE\x10\x03\x12\x1b\n" +
 	"\x17REGION_STORE_STEP_CLAIM\x10\x04\x12\x1a\n" +
 	"\x16REGION_STORE_STEP_SCAN\x10\x05\x12%\n" +
-	"!REGION_STORE_STEP_CONFIRM_BACKUPS\x10\x06BBZ@github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1;metav1b\x06proto3"
+	"!REGION_STORE_STEP_CONFIRM_BACKUPS\x10\x06\x12$\n" +
+	" REGION_STORE_STEP_FINISH_REMOVAL\x10\aBBZ@github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1;metav1b\x06proto3"
 
 var (
 	file_pontoon_meta_v1_region_proto_rawDescOnce sync.Once
