@@ -155,8 +155,7 @@ func (s *Site) dependents(p *Prediction, op Op) (mirrors []*Mirror, secrets []*S
 			mirrors = append(mirrors, m)
 		}
 	}
-	for _, name := range keys(s.Secrets) {
-		secret := s.Secrets[name]
+	for _, secret := range s.allSecrets() {
 		project := projectOf(strings.TrimPrefix(secret.Subject, "robot:"))
 		asCreator := secret.Creator == op.Subject && (secret.Successor == "" || op.N == 1)
 		if (asCreator || secret.Successor == op.Subject) && inScope(project) && s.valid(secret) {

@@ -1,6 +1,8 @@
 package model
 
 import (
+	"maps"
+	"slices"
 	"strings"
 	"time"
 )
@@ -61,6 +63,9 @@ func (s *Site) valid(secret *Secret) bool {
 }
 
 func (s *Site) issue(name string, secret Secret) {
+	if old := s.Secrets[name]; old != nil {
+		s.Unnamed = append(s.Unnamed, old)
+	}
 	s.Secrets[name] = &secret
 	s.Imported.OwnSecrets = s.Imported.OwnSecrets || secret.Subject == "robot:"+ImportedRobot
 }
@@ -73,8 +78,12 @@ func (s *Site) expiry(op Op) time.Duration {
 	return s.deadline(op.Duration())
 }
 
+func (s *Site) allSecrets() []*Secret {
+	return append(slices.Collect(maps.Values(s.Secrets)), s.Unnamed...)
+}
+
 func (s *Site) secretsOf(subject string) (secrets []*Secret) {
-	for _, secret := range s.Secrets {
+	for _, secret := range s.allSecrets() {
 		if secret.Subject == subject && !secret.Deleted {
 			secrets = append(secrets, secret)
 		}

@@ -93,6 +93,7 @@ type Access struct {
 	Tombstones  map[string]string        // the last image of a deleted immutable REPOSITORY:TAG
 	Robots      map[string]string        // roles by PROJECT/NAME
 	Secrets     map[string]*Secret       // by the name that Op.User and Op.Secret use
+	Unnamed     []*Secret                // secrets that still exist after a later one has taken their name
 	Accounts    map[string]*Account      // local users by name
 	Disabled    map[string]string        // by subject: the pattern whose admins may enable it
 	Policies    map[string]PolicyRule    // by PROJECT/KIND, or /KIND for the registry
