@@ -58,6 +58,10 @@ func TestTheTimeOfDamageChangesOnlyWithAnotherBadLayer(t *testing.T) {
 		f.second.archived.Clear()
 		f.await(all)
 		expect("after the repair", false, false)
+		f.stop()
+		f.cfg.Replica.Location += "/moved"
+		f.lead()
+		expect("after a change of the settings", false, false)
 	})
 }
 
