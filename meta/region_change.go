@@ -15,7 +15,7 @@ import (
 //
 // The states concern only the live layers, so that the two-copy rule does not wait for backups. AwaitsBackups tracks the rest of a fill.
 // A removal ends with a separate step, so that the leader can check the layers that were deleted before the scan reached them.
-// Before version 12, the leader delays the end of either scan instead.
+// Before version 12, the leader delays the scans instead.
 
 // regionScanPage is the number of blobs in one step of a scan.
 const regionScanPage = 500
@@ -224,9 +224,25 @@ func (v *View) ScanMustAwaitBackups(store *metav1.RegionStore) bool {
 	return v.mayEndScan(store)
 }
 
+// PreviewRegionScan returns the last digest that a step of a region's scan would finish, if the scan had reached the given digest.
+// It returns nil if the step would finish none. more is false if the step would end the scan.
+func (v *View) PreviewRegionScan(region string, after []byte) (through []byte, more bool) {
+	s := v.regionStores()
+	store := s.Named(region)
+	preview := &metav1.RegionStore{Id: store.GetId(), State: store.GetState(), ScannedThrough: after}
+	page, more := v.nextScanPage(s, preview, regionScanPage)
+	if len(page) == 0 {
+		return nil, more
+	}
+	return page[len(page)-1].Digest.Bytes(), more
+}
+
+// ScanEndsRemoval reports whether a removal ends with the last step of its scan, as it does before version 12.
+func (v *View) ScanEndsRemoval() bool { return v.system.GetVersion() < version12 }
+
 // MayEndRemoval reports whether the next step for a draining store could end its removal.
 func (v *View) MayEndRemoval(store *metav1.RegionStore) bool {
-	if v.system.GetVersion() < version12 {
+	if v.ScanEndsRemoval() {
 		return v.mayEndScan(store)
 	}
 	return IsDrained(store)

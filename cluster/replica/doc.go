@@ -49,8 +49,8 @@
 //   - REGION-8: the leader copies the deleted layers that are kept for backups to every store. An object that is too long is no
 //     source for a fill. A removal waits until a remaining store has an equal copy of each one that the removed store can supply.
 //     The removal compares the layers again when a remaining store changes, or when that store's verification has recorded new damage.
-//     From command version 12, the last comparison starts after the scan has ended, so it includes every layer that was deleted
-//     before the scan had found enough copies of that layer.
+//     The last comparison starts after enough copies of all live layers have been found, so it includes every layer that was
+//     deleted before then. From command version 12, the scan finds these copies. Before that version, a preview of the scan does.
 //   - REGION-9: from command version 12, a filled store awaits backups until all stores that accept layers are writable and have
 //     the backups, their layers and the audit archive. Before version 12, the last step of a fill's scan waits until the usable
 //     stores have them.

@@ -440,6 +440,7 @@ func (c *testCluster) release(layers ...testLayer) {
 	if err != nil || result.GetCount().GetRows() != int64(len(layers)) {
 		c.t.Fatalf("release %d layers: %v, %v", len(layers), result, err)
 	}
+	c.must(`advance_cycle {cycle: %d outcome: CYCLE_OUTCOME_DONE}`, condemn.GetCycle())
 }
 
 // collect releases layers, and deletes them from the primary store once its backups no longer need them.

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 
 	"github.com/pontoon-registry/pontoon/blobs"
 	"github.com/pontoon-registry/pontoon/blobs/paced"
@@ -21,16 +22,18 @@ type keptProgress struct {
 	targets string
 	// confirmed holds the keys of the layers that have passed confirmKept.
 	confirmed sync.Map
-	// passed is true once all layers have been confirmed.
+	// passed is true if the latest comparison has confirmed all layers.
 	passed bool
+	// preview is used only before command version 12.
+	preview scanPreview
 }
 
 // checkKept reports whether the kept layers allow the next step of a removal (REGION-8). They are compared before the first step.
-// Those that were deleted meanwhile are compared before each step that may be the last.
+// Those that were deleted meanwhile are compared before each step that may be the last, and after each preview of the scan.
 func (c *removalCheck) checkKept(ctx context.Context, source RegionStore, row *metav1.RegionStore) (bool, error) {
-	var mayBeLast bool
+	var mayBeLast, endsWithScan bool
 	err := c.localView(ctx, func(v *meta.View) error {
-		mayBeLast = v.MayEndRemoval(row)
+		mayBeLast, endsWithScan = v.MayEndRemoval(row), v.ScanEndsRemoval()
 		return v.Err()
 	})
 	if err != nil {
@@ -38,28 +41,44 @@ func (c *removalCheck) checkKept(ctx context.Context, source RegionStore, row *m
 	}
 	targets := c.Targets(ctx)
 	p := c.keptProgressOf(row, c.summarizeDamage(ctx, targets...))
-	if p.passed && !mayBeLast {
+	needsPreview := endsWithScan && (mayBeLast || !p.preview.covers(row))
+	if p.passed && !mayBeLast && !needsPreview {
+		p.preview.allowedAt = row.GetScannedThrough()
 		return true, nil
 	}
-	err = listKept(ctx, c.cfg.Ledger, c.cfg.StoreName, nil, func(l ListedLayer) error {
+	p.preview.allowedAt = nil
+	hadPassed := p.passed
+	if hadPassed && needsPreview {
+		if ends, err := c.previewScan(ctx, row, &p.preview); !ends || err != nil {
+			return false, err
+		}
+	}
+	foundNew, err := c.confirmAllKept(ctx, targets, source, p)
+	p.passed = err == nil
+	// Reads may have taken long, so the next call repeats the preview, and checks the other conditions again.
+	if err != nil || !hadPassed || (needsPreview && foundNew) {
+		return false, err
+	}
+	p.preview.allowedAt = row.GetScannedThrough()
+	isUnchanged := p.targets == c.summarizeDamage(ctx, c.Targets(ctx)...)
+	return isUnchanged && !c.mayLackBackups(ctx, c.Stores(ctx)), nil
+}
+
+// confirmAllKept compares the kept layers that are not confirmed yet, and reports whether there were any.
+func (r *Regions) confirmAllKept(ctx context.Context, targets []RegionStore, source RegionStore, p *keptProgress) (bool, error) {
+	var foundNew atomic.Bool
+	err := listKept(ctx, r.cfg.Ledger, r.cfg.StoreName, nil, func(l ListedLayer) error {
 		if _, confirmed := p.confirmed.Load(l.Key); confirmed {
 			return nil
 		}
-		err := c.confirmKept(ctx, targets, source, l)
+		foundNew.Store(true)
+		err := r.confirmKept(ctx, targets, source, l)
 		if err == nil {
 			p.confirmed.Store(l.Key, true)
 		}
 		return err
 	})
-	if err != nil {
-		return false, err
-	}
-	if !p.passed { // The first comparison may have taken long, so the next call checks the other conditions again.
-		p.passed = true
-		return false, nil
-	}
-	isUnchanged := p.targets == c.summarizeDamage(ctx, c.Targets(ctx)...)
-	return isUnchanged && !c.mayLackBackups(ctx, c.Stores(ctx)), nil
+	return foundNew.Load(), err
 }
 
 func (c *removalCheck) keptProgressOf(row *metav1.RegionStore, targets string) *keptProgress {
