@@ -170,6 +170,7 @@ func (r *Regions) Lead(ctx context.Context) error {
 		reads:         map[string]*readProgress{},
 		comparisons:   map[uint64]*keptProgress{},
 		withoutCopies: map[uint64]bool{},
+		history:       storeHistory{},
 	}
 	wg.Go(func() { runStep(ctx, "remove stores", check.advanceRemovals) })
 	runStep(ctx, "queue the layers that stores lack", func(ctx context.Context) error { return r.scan(ctx, r.mayAdvanceFill) })

@@ -2,14 +2,11 @@ package replica
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
 	"time"
 
-	"github.com/pontoon-registry/pontoon/meta"
-	"github.com/pontoon-registry/pontoon/meta/health"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
@@ -32,9 +29,11 @@ type removalCheck struct {
 	comparisons map[uint64]*keptProgress
 	// withoutCopies has the results of hasNoCopies, by the log index of the removal.
 	withoutCopies map[uint64]bool
+	history       storeHistory
 }
 
 func (c *removalCheck) advanceRemovals(ctx context.Context) error {
+	c.history.observe(c.Stores(ctx))
 	err := c.scan(ctx, c.mayAdvance)
 	isBeingRemoved := func(s RegionStore) bool { return s.State == metav1.RegionStoreState_REGION_STORE_STATE_DRAINING }
 	if !slices.ContainsFunc(c.Stores(ctx), isBeingRemoved) {
@@ -51,6 +50,7 @@ func (c *removalCheck) mayAdvance(ctx context.Context, row *metav1.RegionStore) 
 		return false, nil
 	}
 	stores := c.Stores(ctx)
+	c.history.observe(stores)
 	if err := c.checkSource(ctx, stores, row); err != nil || c.mayLackBackups(ctx, stores) {
 		c.listed = time.Time{}
 		return false, err
@@ -112,49 +112,6 @@ func (r *Regions) summarizeDamage(ctx context.Context, stores ...RegionStore) st
 		times[s.ID] = found.UnixMilli()
 	}
 	return fmt.Sprint(times)
-}
-
-// checkSource returns an error while a draining store is unusable, because the comparisons of the backups, their layers and the audit
-// archive then omit it. A store that was declared lost is exempt. Older command versions do not record the declaration, but it
-// leaves the store without recorded copies.
-func (c *removalCheck) checkSource(ctx context.Context, stores []RegionStore, row *metav1.RegionStore) error {
-	isUnusable := func(s RegionStore) bool { return s.Region == row.GetRegion() && !s.mayRespond() }
-	removal := row.GetChanged().GetIndex()
-	if row.GetLost() || c.withoutCopies[removal] || !slices.ContainsFunc(stores, isUnusable) {
-		return nil
-	}
-	system, _, err := c.currentStores(ctx)
-	if err == nil && system.GetVersion() < meta.StoreIdentityVersion {
-		c.withoutCopies[removal], err = c.hasNoCopies(ctx, row.GetRegion())
-	}
-	if err != nil || c.withoutCopies[removal] {
-		return err
-	}
-	return storeError(row.GetRegion(), fmt.Errorf("its removal waits until it can be read: "+
-		"repair it; if it is destroyed, run `pontoon region declare-lost %s`", row.GetRegion()))
-}
-
-// hasNoCopies reports whether no layer has a recorded copy in a region's store.
-func (r *Regions) hasNoCopies(ctx context.Context, region string) (bool, error) {
-	var cursor *metav1.ScrubCursor
-	for more, found := true, false; more; {
-		health.Progress(ctx)
-		err := r.localView(ctx, func(v *meta.View) (err error) {
-			var page []meta.ScrubLayer
-			page, more, err = v.ScrubLayers(cursor, meta.ScrubSlices, pageSize)
-			if more {
-				cursor = page[len(page)-1].Cursor()
-			}
-			stores := v.RegionStores()
-			isFirst := stores.Named(region).GetId() == stores.GetFirst()
-			found = isFirst || slices.ContainsFunc(page, func(l meta.ScrubLayer) bool { return stores.Has(l.Blob, region) })
-			return errors.Join(err, context.Cause(ctx))
-		})
-		if found || err != nil {
-			return false, err
-		}
-	}
-	return true, nil
 }
 
 func (r *Regions) checkNoImports(ctx context.Context, region string) error {

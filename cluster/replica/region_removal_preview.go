@@ -25,6 +25,7 @@ type scanPreview struct {
 
 // covers reports whether the latest preview holds for the next step. The loss of a copy restarts the scan, so a scan that has not
 // advanced needs another preview. A restart during the first step cannot be seen, so the second step needs one too.
+// If deletions hide a later restart, the preview before the last step finds the loss.
 func (p *scanPreview) covers(row *metav1.RegionStore) bool {
 	return len(p.allowedAt) > 0 && bytes.Compare(row.GetScannedThrough(), p.allowedAt) > 0
 }
