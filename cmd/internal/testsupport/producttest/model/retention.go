@@ -66,8 +66,13 @@ func generateRetention(g *Gen) Op {
 
 // setRetention replaces the rules of Project, or the registry-wide file if Project is empty, with one rule.
 func setRetention(s *Site, p *Prediction, op Op) {
+	key := projectOf(op.Repo) + "/" + op.Name
+	rule := RetentionRule{op.Repo, op.Tag, op.Mode, op.N, op.Project == ""}
 	replaced := func(_ string, r RetentionRule) bool { return r.RegistryWide }
 	if op.Project != "" {
+		if s.Retention[key] == rule && s.administersOnlyPart(op.User, op.Project) {
+			return // The request repeats a rule of another admin, and changes nothing.
+		}
 		s.administer(p, op.User, op.Project)
 		replaced = func(key string, r RetentionRule) bool {
 			return projectOf(key) == op.Project && (!r.RegistryWide || s.can(op.User, "administer", "**"))
@@ -75,8 +80,14 @@ func setRetention(s *Site, p *Prediction, op Op) {
 	}
 	p.Commit = func(Result) {
 		maps.DeleteFunc(s.Retention, replaced)
-		s.Retention[projectOf(op.Repo)+"/"+op.Name] = RetentionRule{op.Repo, op.Tag, op.Mode, op.N, op.Project == ""}
+		s.Retention[key] = rule
 	}
+}
+
+// administersOnlyPart reports whether a user is an admin of a repository in a project, but not of the whole project.
+func (s *Site) administersOnlyPart(user, project string) bool {
+	administers := func(repo string) bool { return projectOf(repo) == project && s.can(user, "administer", repo) }
+	return !administers(project+"/**") && slices.ContainsFunc(slices.Concat(Repos, s.reposOf(project)), administers)
 }
 
 // keeps reports whether a rule keeps a tag that it matches, and whether the model knows the dates well enough to be sure.
