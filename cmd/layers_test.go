@@ -15,9 +15,10 @@ var allowedImports = map[string][]string{
 	"meta/field":                         {},
 	"meta/health":                        {},
 	"meta/pkgquery":                      {},
+	"meta/unicode15":                     {},
 	"meta/units":                         {},
 	"meta/retention":                     {"meta/policy", "meta/units", "proto/*"},
-	"meta":                               {"meta/internal/applyhook", "meta/kv", "meta/pkgquery", "meta/policy", "meta/retention", "meta/units", "proto/*"},
+	"meta":                               {"meta/internal/applyhook", "meta/kv", "meta/pkgquery", "meta/policy", "meta/retention", "meta/unicode15", "meta/units", "proto/*"},
 	"blobs/*":                            {"blobs"},
 	"cluster/transport":                  {"proto/*", "cluster/pace"},
 	"cluster/pulse":                      {"cluster/pace", "cluster/transport"},
@@ -62,7 +63,7 @@ var allowedImports = map[string][]string{
 	"api/proxy":                          {"api/internal/budget", "api/push", "meta", "meta/policy", "blobs", "blobs/cache", "blobs/remote", "proto/*"},
 	"api/oci":                            {"api/internal/budget", "api/await", "api/proxy", "api/push", "api/redact", "api/suggest", "meta", "meta/policy", "blobs", "proto/*", "meta/units", "api/internal/uploadid"},
 	"api/auth":                           {"api/redact", "api/suggest", "meta", "meta/policy", "blobs", "proto/*", "api/internal/uploadid", "api/internal/passwords"},
-	"api/ldap":                           {"api/auth", "api/reread"},
+	"api/ldap":                           {"api/auth", "api/reread", "meta/unicode15"},
 	"api/reread":                         {},
 	"api/keyset":                         {},
 	"api/words":                          {"meta/units", "proto/*"},
@@ -143,7 +144,7 @@ var allowedImports = map[string][]string{
 	"blobs/gcs":                          {"blobs", "blobs/internal/objstore", "blobs/s3"},
 	"api/internal/budget":                {"meta", "proto/*"},
 	"api/internal/apidoc":                {},
-	"api/internal/passwords":             {},
+	"api/internal/passwords":             {"meta/unicode15"},
 	"blobs/s3":                           {"blobs", "blobs/internal/objstore"},
 	"blobs/azure":                        {"blobs", "blobs/internal/objstore", "blobs/s3"},
 	"cmd/internal/objectfile":            {"api/redact", "blobs/pemfile", "cmd/config", "cmd/internal/accessfile", "cmd/retentionfile", "cmd/verb", "cmd/verdictfile", "cmd/yamlfile", "meta/policy", "meta/retention", "meta/units", "proto/*"},
@@ -252,7 +253,7 @@ var allowedTestImports = map[string][]string{
 // deterministic lists the packages whose results must be identical on every node. They may not import the packages in
 // nondeterministic or below them, except for those in nondeterministicExceptions.
 var (
-	deterministic              = []string{"meta", "meta/field", "meta/policy", "meta/retention", "meta/units"}
+	deterministic              = []string{"meta", "meta/field", "meta/policy", "meta/retention", "meta/unicode15", "meta/units"}
 	nondeterministic           = []string{"time", "os", "net", "math/rand", "crypto/rand", "log", "syscall", "golang.org/x/sys"}
 	nondeterministicExceptions = []string{"net/netip"}
 )

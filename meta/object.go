@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/pontoon-registry/pontoon/meta/policy"
+	"github.com/pontoon-registry/pontoon/meta/unicode15"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
@@ -62,7 +63,8 @@ func ObjectLabel(kind metav1.ObjectKind, name string) string {
 
 // storedObjectLabel describes an object in an event. Events are part of the replicated state, so the text must not change.
 func storedObjectLabel(kind metav1.ObjectKind, name string) string {
-	return fmt.Sprintf("%s %.200q", strings.ReplaceAll(strings.ToLower(strings.TrimPrefix(kind.String(), "OBJECT_KIND_")), "_", " "), name)
+	noun := strings.ReplaceAll(strings.ToLower(strings.TrimPrefix(kind.String(), "OBJECT_KIND_")), "_", " ")
+	return noun + " " + unicode15.Escape(fmt.Sprintf("%.200q", name))
 }
 
 // sourcePrefix returns the prefix of the keys of a kind's sources.

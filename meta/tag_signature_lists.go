@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/pontoon-registry/pontoon/meta/unicode15"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
@@ -48,7 +49,7 @@ func hashDescriptor(descriptor json.RawMessage) []byte {
 		if json.Unmarshal(fields["annotations"], &annotations) == nil {
 			delete(fields, "annotations")
 		}
-		encoded = fmt.Appendf(nil, "%q %q", fields, annotations) // fmt sorts map keys
+		encoded = []byte(unicode15.Escape(fmt.Sprintf("%q %q", fields, annotations))) // fmt sorts map keys
 	}
 	sum := sha256.Sum256(encoded)
 	return sum[:]

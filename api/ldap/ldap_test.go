@@ -320,3 +320,10 @@ func TestConfigValidation(t *testing.T) {
 		}
 	}
 }
+
+func TestAnIDFromADNDoesNotChangeWithUnicode(t *testing.T) {
+	// U+A7CB has a lower case since Unicode 16.
+	if got, want := idOf(&goldap.Entry{DN: "uid=Ä\uA7CB"}), auth.ByDN+"uid=ä\uA7CB"; got != want {
+		t.Errorf("got %+q, want %+q", got, want)
+	}
+}

@@ -13,6 +13,7 @@ import (
 	goldap "github.com/go-ldap/ldap/v3"
 
 	"github.com/pontoon-registry/pontoon/api/auth"
+	"github.com/pontoon-registry/pontoon/meta/unicode15"
 )
 
 // idAttributes returns the attributes that survive a rename, for Active Directory, RFC 4530 and 389 Directory Server.
@@ -191,5 +192,5 @@ func idOf(entry *goldap.Entry) string {
 			return string(id)
 		}
 	}
-	return auth.ByDN + strings.ToLower(entry.DN)
+	return auth.ByDN + unicode15.ToLower(entry.DN)
 }

@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"slices"
 
 	"github.com/pontoon-registry/pontoon/meta"
@@ -51,9 +52,19 @@ func recordList[T any](ctx context.Context, p *Proxy, from *meta.Proxied, subjec
 	if err != nil || len(encoded) > meta.MaxUpstreamList(subject) {
 		encoded = nil
 	}
-	if !bytes.Equal(encoded, row.GetList()) {
+	if !isSameList(encoded, row.GetList()) {
 		p.record(ctx, from, subject, &metav1.RecordUpstream{Response: &metav1.RecordUpstream_List{List: encoded}})
 	}
+}
+
+// isSameList compares two encoded lists. The compressed bytes of one list differ between releases of Go.
+func isSameList(a, b []byte) bool {
+	if bytes.Equal(a, b) {
+		return true
+	}
+	plainA, errA := io.ReadAll(flate.NewReader(bytes.NewReader(a)))
+	plainB, errB := io.ReadAll(flate.NewReader(bytes.NewReader(b)))
+	return errA == nil && errB == nil && bytes.Equal(plainA, plainB)
 }
 
 func encodeList[T any](list []T) ([]byte, error) {

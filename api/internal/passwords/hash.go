@@ -14,7 +14,8 @@ import (
 
 	"golang.org/x/crypto/argon2"
 	"golang.org/x/crypto/bcrypt"
-	"golang.org/x/text/unicode/norm"
+
+	"github.com/pontoon-registry/pontoon/meta/unicode15"
 )
 
 // Of the equivalent Argon2id configurations that OWASP recommends, this one needs the least memory. A node computes a hash
@@ -53,7 +54,7 @@ func argonHash(password string, salt []byte) Hash {
 }
 
 // Normalize returns the form of a password that is hashed, so that every way of typing a character has the same result.
-func Normalize(password string) string { return norm.NFC.String(password) }
+func Normalize(password string) string { return unicode15.NFC(password) }
 
 // Decoy returns a hash that takes as long to verify as the hashes of a scheme, and matches no known password.
 func Decoy(scheme string) Hash {

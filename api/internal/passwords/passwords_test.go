@@ -62,3 +62,10 @@ func TestBlocklist(t *testing.T) {
 		}
 	}
 }
+
+func TestNormalizationDoesNotChangeWithUnicode(t *testing.T) {
+	// Unicode 16 composes the last two characters.
+	if got, want := Normalize("e\u0301\U000105D2\u0307"), "\u00e9\U000105D2\u0307"; got != want {
+		t.Errorf("got %+q, want %+q", got, want)
+	}
+}

@@ -14,7 +14,7 @@ import (
 )
 
 // format must change with the rows, the terms or the results of sbom.Parse. An index in another format is rebuilt.
-const format = 7
+const format = 8
 
 // Packages and documents have sequential IDs, which are never reused. A search goes from terms to packages, from packages to
 // documents, and from documents to images. Numbers are big-endian in keys, and varints in values.

@@ -2,6 +2,7 @@ package sbom
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"io"
 )
@@ -24,6 +25,8 @@ type entryReader struct {
 	// separators has the characters of which at least one precedes each value.
 	separators    string
 	bytes, values int
+	// ended is true if the last read found nothing but the end of the input.
+	ended bool
 }
 
 // begin starts an entry that may have the given number of values.
@@ -34,6 +37,7 @@ func (e *entryReader) Read(b []byte) (int, error) {
 		return 0, errEntry
 	}
 	n, err := e.r.Read(b[:min(len(b), 4096)])
+	e.ended = n == 0 && errors.Is(err, io.EOF)
 	e.bytes -= n
 	for _, separator := range []byte(e.separators) {
 		e.values -= bytes.Count(b[:n], []byte{separator})

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 )
 
@@ -30,6 +31,10 @@ func (p *parser) parseJSON(r io.Reader) error {
 	err := p.parseValue(jsonStream{json.NewDecoder(entry), entry})
 	if errors.Is(err, errPayloadRead) {
 		return nil
+	}
+	// The decoder reports an end between the elements of an array as a syntax error. It reads on only while the syntax is right.
+	if _, isSyntax := errors.AsType[*json.SyntaxError](err); isSyntax && entry.ended {
+		return io.ErrUnexpectedEOF
 	}
 	return err
 }
@@ -115,7 +120,7 @@ func decodeEach[T any](s jsonStream, key string, add func(*T) error) error {
 		s.entry.begin(maxEntryValues)
 		err := s.Decode(&element)
 		if wrong, ok := errors.AsType[*json.UnmarshalTypeError](err); ok {
-			err = fmt.Errorf("unexpected %s in the field %q", wrong.Value, wrong.Field[strings.LastIndex(wrong.Field, ".")+1:])
+			err = fmt.Errorf("unexpected %s in the field %q", wrong.Value, lastKey(wrong.Field))
 		}
 		if err != nil {
 			return fmt.Errorf("%s[%d]: %w", key, i, err)
@@ -126,6 +131,16 @@ func decodeEach[T any](s jsonStream, key string, add func(*T) error) error {
 	}
 	_, err = s.token()
 	return err
+}
+
+// lastKey returns the last part of a dotted path that is not an array index.
+func lastKey(path string) string {
+	for _, part := range slices.Backward(strings.Split(path, ".")) {
+		if strings.Trim(part, "0123456789") != "" {
+			return part
+		}
+	}
+	return ""
 }
 
 // lenientText is a string that is empty if the JSON value has another type.
