@@ -33,6 +33,8 @@ type Config struct {
 	URLs []string
 	// Plain disables StartTLS. It is allowed only for loopback hosts.
 	Plain bool
+	// RSAKeyExchange also offers the cipher suites with RSA key exchange, which has no forward secrecy.
+	RSAKeyExchange bool
 	// CAFile holds the CA certificates in PEM format, and is reread for each connection. The default is the system's
 	// pool.
 	CAFile string

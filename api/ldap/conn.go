@@ -43,7 +43,7 @@ func (s *socket) Read(p []byte) (int, error) {
 
 // dial connects to the server and sets up TLS. ctx must have a deadline.
 func (s *server) dial(ctx context.Context) (*conn, error) {
-	tlsConfig := &tls.Config{ServerName: s.url.Hostname(), RootCAs: s.cfg.roots.Value(), MinVersion: tls.VersionTLS12}
+	tlsConfig := s.tlsConfig()
 	raw, err := outbound.Dial(ctx, "tcp", s.url.Host)
 	if err != nil {
 		return nil, err
@@ -74,6 +74,19 @@ func (s *server) dial(ctx context.Context) (*conn, error) {
 	return c, nil
 }
 
+func (s *server) tlsConfig() *tls.Config {
+	c := &tls.Config{ServerName: s.url.Hostname(), RootCAs: s.cfg.roots.Value(), MinVersion: tls.VersionTLS12}
+	if s.cfg.RSAKeyExchange {
+		for _, suite := range tls.CipherSuites() {
+			c.CipherSuites = append(c.CipherSuites, suite.ID)
+		}
+		c.CipherSuites = append(c.CipherSuites,
+			tls.TLS_RSA_WITH_AES_128_GCM_SHA256, tls.TLS_RSA_WITH_AES_256_GCM_SHA384,
+			tls.TLS_RSA_WITH_AES_128_CBC_SHA, tls.TLS_RSA_WITH_AES_256_CBC_SHA)
+	}
+	return c
+}
+
 // tlsHint suggests a fix for a TLS failure. It matches the error's text, because the library does not wrap the cause.
 func tlsHint(err error, otherScheme string) string {
 	has := func(words ...string) bool {
@@ -85,7 +98,7 @@ func tlsHint(err error, otherScheme string) string {
 	case has("x509:"):
 		return ": the server needs a certificate that is valid now for the host in auth.ldap.url"
 	case has("EOF", "connection reset", "handshake failure", "not look like a TLS handshake", "unable to read LDAP response"):
-		return ": " + otherScheme + " in auth.ldap.url; a server that offers only RSA key exchange needs GODEBUG=tlsrsakex=1 on the nodes"
+		return ": " + otherScheme + " in auth.ldap.url; a server that offers only RSA key exchange needs auth.ldap.rsakeyexchange"
 	}
 	return ""
 }

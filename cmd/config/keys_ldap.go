@@ -25,6 +25,8 @@ func ldapKeys(c *Config) []key {
 		{path: "auth.ldap.ca", into: text{&l.CAFile, nil}, file: fileCA,
 			doc: "PEM file with the CA certificate that verifies the LDAP servers. Default: the system's CAs."},
 		{path: "auth.ldap.plain", into: flag{&l.Plain}, def: "false", doc: "Connects without StartTLS. Allowed only on loopback."},
+		{path: "auth.ldap.rsakeyexchange", into: flag{&l.RSAKeyExchange}, def: "false",
+			doc: "Also allows TLS with RSA key exchange, for servers that offer nothing else. It has no forward secrecy."},
 		{path: "auth.ldap.profile", into: text{&l.Profile, oneOf(ldap.OpenLDAP, ldap.ActiveDirectory)}, def: ldap.OpenLDAP,
 			doc: "Type of directory, which selects the default filters and attributes: openldap or activedirectory."},
 		{path: "auth.ldap.binddn", into: text{&l.BindDN, nil},
