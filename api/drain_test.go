@@ -128,6 +128,7 @@ func TestDrainTimeoutCancelsRequestsAndWaitsForHandlers(t *testing.T) {
 		if took := time.Since(begin); took < 30*time.Second || took > 45*time.Second {
 			t.Errorf("took %v", took)
 		}
+		time.Sleep(time.Second) // net/http waits 500 ms before it closes a connection with an unfinished body.
 	})
 }
 

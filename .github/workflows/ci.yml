@@ -18,7 +18,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 60
     container:
-      image: golang:1.26-bookworm
+      image: golang:1.27-bookworm
       # The tests create network namespaces and loop devices. --init reaps the processes that they kill.
       options: --privileged --init
     steps:
@@ -27,4 +27,7 @@ jobs:
           fetch-depth: 0 # the compatibility checks build the released commits
           persist-credentials: false
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - uses: actions/setup-node@v4 # for Azurite; Debian's Node.js is too old
+        with:
+          node-version: 26
       - run: .ci/run

@@ -37,7 +37,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 240
     container:
-      image: golang:1.26-bookworm
+      image: golang:1.27-bookworm
       # The tests create network namespaces and loop devices. --init reaps the processes that they kill.
       options: --privileged --init
       volumes:
@@ -48,6 +48,9 @@ jobs:
           fetch-depth: 0 # the upgrade tests build the released commits
           persist-credentials: false
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - uses: actions/setup-node@v4 # for Azurite; Debian's Node.js is too old
+        with:
+          node-version: 26
       - uses: mamba-org/setup-micromamba@v2 # installs Trivy and other tools from conda-forge
         with:
           init-shell: none

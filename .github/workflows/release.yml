@@ -31,7 +31,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-go@v5
         with:
-          go-version: 1.26.x # go.mod has the oldest supported version, which lacks security fixes
+          go-version: 1.27.x # go.mod has the oldest supported version, which lacks security fixes
           check-latest: true
           cache: false # a release uses nothing that another workflow has written
       - name: Run govulncheck

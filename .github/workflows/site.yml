@@ -16,7 +16,7 @@ jobs:
   build:
     runs-on: ubuntu-24.04
     timeout-minutes: 15
-    container: golang:1.26-bookworm # the image of CI, which determines the versions of MkDocs and its theme
+    container: golang:1.27-bookworm # the image of CI, which determines the versions of MkDocs and its theme
     permissions:
       contents: read
       pages: read

@@ -83,7 +83,7 @@ func TestTheAPIGuideIsExecuted(t *testing.T) {
 	guide.MustRun(guide.Block("oapi-codegen", "oapi-codegen", harness.RequireProgram(t, "oapi-codegen"),
 		"openapi.yaml", harness.RepoPath("deploy/docs/reference/openapi.yaml")))
 	guide.Save("main.go", generatedClientMain)
-	guide.Save("go.mod", "module generated\n\ngo 1.26.0\n\nrequire github.com/oapi-codegen/runtime v1.10.1\n")
+	guide.Save("go.mod", "module generated\n\ngo 1.27.0\n\nrequire github.com/oapi-codegen/runtime v1.10.1\n")
 	runGo(t, guide.Shell.Home, "build", "-mod=mod", "-o", "generated", ".")
 	expect("the generated client", "SECRET=$(cat secret) ./generated https://"+cluster.BalancerAddr, projects+"\nnot_found")
 

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 )
 
 // helpWidth is the maximum length of a line in the help of the root command.
@@ -37,12 +38,21 @@ var helpGroups = []helpGroup{
 func setRootHelp(root *cobra.Command) {
 	standard := root.HelpFunc()
 	root.SetHelpFunc(func(cmd *cobra.Command, args []string) {
+		cmd.LocalFlags().VisitAll(hideSwitchValue)
+		cmd.InheritedFlags().VisitAll(hideSwitchValue)
 		if cmd == root {
 			writeRootHelp(cmd.OutOrStdout(), root)
 			return
 		}
 		standard(cmd, args)
 	})
+}
+
+// hideSwitchValue keeps pflag from appending [=true|false] to a switch in the help. It does so by hiding the method IsBoolFlag.
+func hideSwitchValue(f *pflag.Flag) {
+	if f.Value.Type() == "bool" {
+		f.Value = struct{ pflag.Value }{f.Value}
+	}
 }
 
 // writeRootHelp writes the help of the root command. cmd/released finds the commands of a release below "All commands".

@@ -28,6 +28,14 @@ func TestRootHelpIsShort(t *testing.T) {
 	}
 }
 
+func TestHelpShowsSwitchesWithoutValues(t *testing.T) {
+	help, err := runPontoon(t, "export", "--help")
+	must(t, err)
+	if !strings.Contains(help, "--plain-names  ") || strings.Contains(help, "[=") {
+		t.Errorf("want switches without values:\n%s", help)
+	}
+}
+
 func TestHelpListsEveryCommand(t *testing.T) {
 	index, err := runPontoon(t, "help", "topics")
 	if err != nil {
