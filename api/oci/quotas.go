@@ -31,7 +31,7 @@ func (c *call) warnOfQuota() {
 
 // rejectAndDrain sends an error to an HTTP/1 client that may still be sending a layer, and then drains the body. Closing
 // at once would reset the connection, and the client would show a broken pipe instead of the error (RFC 9112, section
-// 9.6).
+// 9.6). net/http does not allow the draining if the client asked for 100 Continue and has not received it.
 func (c *call) rejectAndDrain(err error) {
 	ctl := http.NewResponseController(c.w)
 	duplex := ctl.EnableFullDuplex()

@@ -168,7 +168,7 @@ func (e *entry) verifyOrdinary(chain []*x509.Certificate) (*auth.IDToken, error)
 		return nil, fmt.Errorf("is not valid for client authentication: %.300s", err.Error())
 	}
 	c := claims{
-		"sub":   {leaf.Subject.String()},
+		"sub":   {pemfile.Subject(leaf)},
 		"cn":    {leaf.Subject.CommonName},
 		"o":     leaf.Subject.Organization,
 		"ou":    leaf.Subject.OrganizationalUnit,
@@ -207,7 +207,7 @@ func describeCertificate(leaf *x509.Certificate) string {
 	if len(leaf.URIs) > 0 {
 		return leaf.URIs[0].Redacted()
 	}
-	return leaf.Subject.String()
+	return pemfile.Subject(leaf)
 }
 
 // poolOf never returns nil, which would select the system's CAs.

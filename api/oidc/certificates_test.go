@@ -7,6 +7,7 @@ import (
 	"crypto/rand"
 	"crypto/x509"
 	"crypto/x509/pkix"
+	"encoding/asn1"
 	"encoding/pem"
 	"log/slog"
 	"maps"
@@ -123,6 +124,17 @@ func TestOrdinaryCertificateBecomesClaims(t *testing.T) {
 	}
 	wantCertificate(t, loadIssuers(entry, Entry{Name: "twin", ClientCA: entry.ClientCA}), web, "both hosts and twin")
 	wantVerify(t, s, a.token(object{"iss": nil, "aud": ""}), "not in auth.oidc")
+}
+
+func TestSubjectsKeepTheFormThatReleasedMappingsMatch(t *testing.T) {
+	hosts := newRoot("hosts")
+	s := loadIssuers(Entry{Name: "hosts", ClientCA: writeTemp(t, hosts.pem())})
+	domain := pkix.AttributeTypeAndValue{Type: asn1.ObjectIdentifier{0, 9, 2342, 19200300, 100, 1, 25}, Value: "com"}
+	web := hosts.issue(x509.Certificate{Subject: pkix.Name{CommonName: "web-1", ExtraNames: []pkix.AttributeTypeAndValue{domain}}})
+	got := claims(wantCertificate(t, s, web, "").Claims).single("sub")
+	if want := "CN=web-1,0.9.2342.19200300.100.1.25=#1303636f6d"; got != want {
+		t.Errorf("got %s, want %s", got, want)
+	}
 }
 
 func jwtSVID(key *ecdsa.PrivateKey, changes object) string {

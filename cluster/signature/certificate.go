@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/pontoon-registry/pontoon/blobs/pemfile"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
@@ -94,7 +95,7 @@ func namesOf(c *x509.Certificate) []string {
 	for _, uri := range c.URIs {
 		names = append(names, uri.String())
 	}
-	return append(names, c.Subject.String())
+	return append(names, pemfile.Subject(c))
 }
 
 func chainExpiry(chain []*x509.Certificate) (end time.Time) {

@@ -18,6 +18,7 @@ import (
 	"github.com/notaryproject/notation-go/verifier/truststore"
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 
+	"github.com/pontoon-registry/pontoon/blobs/pemfile"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
@@ -114,7 +115,7 @@ func (n *notationVerifier) verify(ctx context.Context, s *parsedSignature) (matc
 	info, now := outcome.EnvelopeContent.SignerInfo, time.Now()
 	leaf := info.CertificateChain[0]
 	m := match{
-		identity: leaf.Subject.String(), keys: idsOf(info.CertificateChain),
+		identity: pemfile.Subject(leaf), keys: idsOf(info.CertificateChain),
 		payload: fmt.Appendf(nil, "%d %d %s",
 			info.SignedAttributes.SigningTime.Unix(), info.SignedAttributes.Expiry.Unix(), outcome.EnvelopeContent.Payload.Content),
 	}
