@@ -1,6 +1,7 @@
 package s3
 
 import (
+	"math"
 	"net/http"
 
 	"github.com/pontoon-registry/pontoon/blobs/internal/objstore"
@@ -19,7 +20,9 @@ func (t closingTransport) RoundTrip(req *http.Request) (*http.Response, error) {
 	if res.ContentLength == 0 { // The connection is already back in the pool.
 		t.CloseIdleConnections()
 	}
-	_ = res.Body.Close() // Closing an unread body closes its connection.
+	// Closing an unread body closes its connection, unless the body is so short that net/http reads the rest.
+	res.ContentLength = math.MaxInt64
+	_ = res.Body.Close()
 	res.Body, res.ContentLength = http.NoBody, 0
 	return res, nil
 }
