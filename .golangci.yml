@@ -68,7 +68,7 @@ linters:
         text: SA1019
       # Existing backups use X25519 keys, and older versions of the age program read no post-quantum keys.
       - linters: [staticcheck]
-        text: 'SA1019: age\.(GenerateX25519Identity|ParseRecipients) '
+        text: 'SA1019: filippo\.io/age\.(GenerateX25519Identity|ParseRecipients) '
 formatters:
   enable: [gofmt]
   exclusions:

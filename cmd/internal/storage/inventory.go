@@ -300,8 +300,8 @@ func mayHaveBackups(ctx context.Context, location config.StorageConfig) bool {
 }
 
 func mayHaveObjects(ctx context.Context, archive blobs.Archive, prefix string) bool {
-	for range archive.List(ctx, prefix, "") {
-		return true // an object or an error
+	for range archive.List(ctx, prefix, "") { //nolint:errcheck // an error has the same result as an object
+		return true
 	}
 	return false
 }

@@ -129,7 +129,7 @@ func (e *exporter) record(spans int64, err error) {
 		}
 	}
 	select {
-	case <-e.results:
+	case <-e.results: //nolint:errcheck // the new result replaces it
 	default:
 	}
 	e.results <- problem // the SDK exports one batch at a time, so there is room
