@@ -74,9 +74,9 @@ func TestDisabledUnsupportedKeysAreAccepted(t *testing.T) {
 
 func TestEnabledUnsupportedKeysAreRejected(t *testing.T) {
 	for body, key := range map[string]string{
-		"log: {hooks: [{type: mail}]}": "log.hooks",
-		"storage: {inmemory: }":        "storage.inmemory",
-		"storage: {rados: {}}":         "storage.rados",
+		"log: {hooks: [{type: mail}]}":                                  "log.hooks",
+		"storage: {inmemory: }":                                         "storage.inmemory",
+		"storage: {rados: {}}":                                          "storage.rados",
 		"storage: {s3: {region: r, bucket: b, usefipsendpoint: true}}":  "storage.s3.usefipsendpoint",
 		"storage: {s3: {region: r, bucket: b, objectacl: public-read}}": "storage.s3.objectacl",
 		"http: {prefix: /registry/}":                                    "http.prefix",
@@ -89,7 +89,7 @@ func TestEnabledUnsupportedKeysAreRejected(t *testing.T) {
 		"validation: {manifests: {urls: {allow: ['^https://']}}}":       "validation.manifests.urls",
 		"validation: {manifests: {urls: {allow: [.*], deny: [a]}}}":     "validation.manifests.urls",
 		"policy: {repository: {classes: [image]}}":                      "policy",
-		"auth: {silly: {}}": "auth.silly",
+		"auth: {silly: {}}":                                             "auth.silly",
 	} {
 		if got := problems(t, "version: 0.1\n"+body+"\n"); !strings.Contains(got, ": "+key+": not supported: ") {
 			t.Errorf("%s: got %q, expected a refusal of %s", body, got, key)

@@ -71,7 +71,7 @@ func TestCloudSettingsNameWhatIsWrong(t *testing.T) {
 		withStorage("azure: {accountname: acme}"):                                                      "storage.azure.container: is missing",
 		withStorage("azure: {container: layers, accountkey: " + accountKey + "}"):                      "storage.azure: accountname",
 		withStorage("azure: {accountname: acme, container: layers, serviceurl: 'https://a?sig=hush'}"): "without a SAS token",
-		withStorage("gcs: {}"):                                                                  "storage.gcs.bucket: is missing",
+		withStorage("gcs: {}"): "storage.gcs.bucket: is missing",
 		withStorage("gcs: {bucket: layers, credentials: hush}"):                                 "to name a file, use keyfile",
 		withStorage("gcs: {bucket: layers}, " + azureSection):                                   "both azure",
 		withStorage("swift: {password: hush}"):                                                  "openstack ec2 credentials create",

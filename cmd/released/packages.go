@@ -20,6 +20,7 @@ var newPackages = map[string]string{
 	"meta/metatest":   "tests in all layers get their metadata store and manifests from it",
 	"meta/pkgquery":   "used in meta, api and cmd, which share no internal folder",
 	"meta/replaytest": "tests in all layers record their logs through it",
+	"meta/unicode15":  "used in meta and api, which share no internal folder",
 	"proto/compat":    "generated from the .proto files, and used outside proto",
 	"proto/option":    "used in cluster, api, cmd and the Terraform provider, which share no internal folder",
 }
