@@ -20,7 +20,7 @@ func (t closingTransport) RoundTrip(req *http.Request) (*http.Response, error) {
 	if res.ContentLength == 0 { // The connection is already back in the pool.
 		t.CloseIdleConnections()
 	}
-	// Closing an unread body closes its connection, unless the body is so short that net/http reads the rest.
+	// Closing an unread body closes its connection, but net/http drains a short body instead. The false length prevents that.
 	res.ContentLength = math.MaxInt64
 	_ = res.Body.Close()
 	res.Body, res.ContentLength = http.NoBody, 0
