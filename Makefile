@@ -188,6 +188,7 @@ lint: export GOLANGCI_LINT_CACHE := $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/ponto
 lint: install-lint ## run golangci-lint on all code, and actionlint on the workflows
 	golangci-lint run --timeout 30m ./...
 	cd chaos/kube && golangci-lint run --timeout 30m ./...
+	cd chaos/otelcol && golangci-lint run --timeout 30m ./...
 	cd deploy/terraform && golangci-lint run --timeout 30m ./...
 	golangci-lint run --timeout 30m --build-tags faults $$(grep -rl --include=*.go --exclude-dir=bin '^//go:build.*faults' . | xargs -n1 dirname | sort -u)
 	actionlint .github/workflows/*.yml
@@ -208,6 +209,7 @@ proto-check:
 mod-check:
 	go mod tidy -diff
 	go -C chaos/kube mod tidy -diff
+	go -C chaos/otelcol mod tidy -diff
 	go -C deploy/terraform mod tidy -diff
 	go mod verify
 
@@ -295,7 +297,6 @@ real-stores: install-test ## test storage on Swift and Ceph RGW (Debian packages
 	@$(MAKE) stores STORES='swift|ceph-rgw|seaweedfs-.*'
 
 traces: install-test build ## test tracing with the OpenTelemetry Collector's OTLP receiver
-	go -C chaos/otelcol mod tidy -diff
 	go -C chaos/otelcol build -o $(BIN)/otelcol .
 	run=$$(.ci/marked traces chaos/e2e); $(E2E) ./chaos/e2e -run "$$run" -otelcol=$(BIN)/otelcol
 
