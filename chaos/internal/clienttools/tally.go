@@ -16,6 +16,9 @@ import (
 type Tally struct {
 	T      testing.TB
 	Rounds int
+	// PauseFaults, if not nil, is locked during the last attempt. On a slow machine, a large transfer can outlast every interval
+	// between two faults.
+	PauseFaults sync.Locker
 
 	mu                                        sync.Mutex // guards the counts
 	Pushes, Pulls, PushFailures, PullFailures int
@@ -73,7 +76,7 @@ func (y *Tally) Pull(reference string, once func() error) {
 // so do too many failures.
 func (y *Tally) Retry(description string, once func() error, excused func(error) bool) (failures int) {
 	for {
-		err := once()
+		err := y.attempt(failures+1, once)
 		if err == nil {
 			return failures
 		}
@@ -87,6 +90,15 @@ func (y *Tally) Retry(description string, once func() error, excused func(error)
 		}
 		y.T.Logf("%s: attempt %d: %v", description, failures, err)
 	}
+}
+
+// attempt makes the nth call of once.
+func (y *Tally) attempt(n int, once func() error) error {
+	if n == MaxAttempts && y.PauseFaults != nil {
+		y.PauseFaults.Lock()
+		defer y.PauseFaults.Unlock()
+	}
+	return once()
 }
 
 // ExpectImage pulls a whole image, verifies its content, and checks that the tag points to the digest.

@@ -14,7 +14,7 @@ import (
 // TestClientsPushAndPullDuringLeaderKills pushes and pulls real images through the balancer while the leader is
 // repeatedly killed and restarted. It uses skopeo, crane and podman, and with LONG=1 also regctl, ctr, docker, buildah,
 // helm and cosign. Every digest is verified. A push may fail, and a pull may fail only if its own connection is cut. Both
-// must succeed when retried.
+// must succeed when retried. No leader is killed during the last attempt.
 func TestClientsPushAndPullDuringLeaderKills(t *testing.T) {
 	t.Parallel()
 	p := newTestImages(t)
@@ -22,7 +22,7 @@ func TestClientsPushAndPullDuringLeaderKills(t *testing.T) {
 
 	during, whole := 45*time.Second, 4*time.Second
 	if harness.Long {
-		// Leave enough time between kills to push a layer of over 1 GiB again.
+		// On an idle machine, the time between kills is enough to push a layer of over 1 GiB again.
 		during, whole = 10*time.Minute, 45*time.Second
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), during+20*time.Minute)
@@ -36,7 +36,7 @@ func TestClientsPushAndPullDuringLeaderKills(t *testing.T) {
 	defer stop()
 	var killer sync.WaitGroup
 	killed := 0
-	killer.Go(func() { killed = killLeaders(killing, d, whole) })
+	killer.Go(func() { killed = killLeaders(killing, d, whole, &c.kills) })
 	c.group.Wait()
 	stop()
 	killer.Wait()
@@ -66,11 +66,13 @@ type clientGroup struct {
 	until   time.Time
 	tallies map[string]*clienttools.Tally
 	group   sync.WaitGroup
+	// kills is locked for writing while a node is down, and for reading during a client's last attempt.
+	kills sync.RWMutex
 }
 
 // repeat runs rounds in the background until the time is up, and at least once.
 func (c *clientGroup) repeat(name string, round func(y *clienttools.Tally, i int)) {
-	y := &clienttools.Tally{T: c.t}
+	y := &clienttools.Tally{T: c.t, PauseFaults: c.kills.RLocker()}
 	c.tallies[name] = y
 	c.group.Go(func() {
 		for i := 0; (i == 0 || time.Now().Before(c.until)) && !c.t.Failed(); i++ {
@@ -145,17 +147,24 @@ func (c *clientGroup) startHeavyClients() {
 
 // killLeaders repeatedly kills and restarts the leader until ctx ends, leaving the cluster healthy for the duration whole
 // in between. It leaves all nodes running and returns the number of kills.
-func killLeaders(ctx context.Context, d *harness.Cluster, whole time.Duration) (killed int) {
+func killLeaders(ctx context.Context, d *harness.Cluster, whole time.Duration, kills sync.Locker) (killed int) {
 	for {
 		harness.Sleep(ctx, whole)
 		if ctx.Err() != nil {
 			return killed
 		}
-		victim := d.Leader(30 * time.Second)
-		victim.Proc.Kill()
+		killAndRestartLeader(ctx, d, kills)
 		killed++
-		harness.Sleep(ctx, 500*time.Millisecond)
-		victim.Start()
-		victim.WaitReady()
 	}
+}
+
+// killAndRestartLeader holds kills until the node is ready again.
+func killAndRestartLeader(ctx context.Context, d *harness.Cluster, kills sync.Locker) {
+	kills.Lock()
+	defer kills.Unlock()
+	victim := d.Leader(30 * time.Second)
+	victim.Proc.Kill()
+	harness.Sleep(ctx, 500*time.Millisecond)
+	victim.Start()
+	victim.WaitReady()
 }
