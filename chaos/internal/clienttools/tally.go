@@ -16,9 +16,9 @@ import (
 type Tally struct {
 	T      testing.TB
 	Rounds int
-	// PauseFaults, if not nil, is locked during the last attempt. On a slow machine, a large transfer can outlast every interval
-	// between two faults.
-	PauseFaults sync.Locker
+	// Faults, if not nil, is paused for the last attempt of a transfer that has lasted through several faults. On a slow machine, a large
+	// transfer can outlast every interval between two faults.
+	Faults *Faults
 
 	mu                                        sync.Mutex // guards the counts
 	Pushes, Pulls, PushFailures, PullFailures int
@@ -75,8 +75,15 @@ func (y *Tally) Pull(reference string, once func() error) {
 // Retry calls once until it succeeds and returns the number of failures. A failure that is not excused fails the test, and
 // so do too many failures.
 func (y *Tally) Retry(description string, once func() error, excused func(error) bool) (failures int) {
+	faultsBefore := y.Faults.Count()
 	for {
-		err := y.attempt(failures+1, once)
+		// Attempts that all fail because of one fault get no pause, because retries must succeed during an outage.
+		if failures == MaxAttempts-1 && y.Faults.Count()-faultsBefore > 1 {
+			y.T.Logf("%s: faults are paused for the last attempt", description)
+			resume := y.Faults.pause()
+			defer resume()
+		}
+		err := once()
 		if err == nil {
 			return failures
 		}
@@ -90,15 +97,6 @@ func (y *Tally) Retry(description string, once func() error, excused func(error)
 		}
 		y.T.Logf("%s: attempt %d: %v", description, failures, err)
 	}
-}
-
-// attempt makes the nth call of once.
-func (y *Tally) attempt(n int, once func() error) error {
-	if n == MaxAttempts && y.PauseFaults != nil {
-		y.PauseFaults.Lock()
-		defer y.PauseFaults.Unlock()
-	}
-	return once()
 }
 
 // ExpectImage pulls a whole image, verifies its content, and checks that the tag points to the digest.

@@ -2,24 +2,41 @@ package clienttools
 
 import (
 	"io"
-	"sync"
+	"slices"
 	"testing"
 )
 
-func TestOnlyTheLastAttemptPausesFaults(t *testing.T) {
-	var faults sync.Mutex
-	y := &Tally{T: t, PauseFaults: &faults}
-	y.Push("an image that every fault interrupts", func() error {
-		if !faults.TryLock() {
+func TestOnlyALastAttemptAfterSeveralFaultsPausesThem(t *testing.T) {
+	for faults, want := range map[int][]int{1: nil, 2: {MaxAttempts}} {
+		y := &Tally{T: t, Faults: &Faults{}}
+		y.Faults.Inject(func() {}) // Faults before the push do not count.
+		var paused []int
+		attempt := 0
+		y.Push("image", func() error {
+			attempt++
+			if isPaused(y.Faults) {
+				paused = append(paused, attempt)
+			} else if attempt <= faults {
+				y.Faults.Inject(func() {})
+			}
+			if attempt < MaxAttempts {
+				return io.EOF
+			}
 			return nil
+		})
+		if !slices.Equal(paused, want) {
+			t.Errorf("%d faults: got pauses in the attempts %v, expected %v", faults, paused, want)
 		}
-		faults.Unlock()
-		return io.EOF
-	})
-	if y.PushFailures != MaxAttempts-1 {
-		t.Errorf("got %d failed attempts, expected %d", y.PushFailures, MaxAttempts-1)
+		if isPaused(y.Faults) {
+			t.Errorf("%d faults: the pause has not ended with the push", faults)
+		}
 	}
-	if !faults.TryLock() {
-		t.Error("faults are still paused after the push")
+}
+
+func isPaused(f *Faults) bool {
+	if !f.mu.TryLock() {
+		return true
 	}
+	f.mu.Unlock()
+	return false
 }

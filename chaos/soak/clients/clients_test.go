@@ -14,7 +14,7 @@ import (
 // TestClientsPushAndPullDuringLeaderKills pushes and pulls real images through the balancer while the leader is
 // repeatedly killed and restarted. It uses skopeo, crane and podman, and with LONG=1 also regctl, ctr, docker, buildah,
 // helm and cosign. Every digest is verified. A push may fail, and a pull may fail only if its own connection is cut. Both
-// must succeed when retried. No leader is killed during the last attempt.
+// must succeed when retried.
 func TestClientsPushAndPullDuringLeaderKills(t *testing.T) {
 	t.Parallel()
 	p := newTestImages(t)
@@ -35,8 +35,7 @@ func TestClientsPushAndPullDuringLeaderKills(t *testing.T) {
 	killing, stop := context.WithCancel(ctx)
 	defer stop()
 	var killer sync.WaitGroup
-	killed := 0
-	killer.Go(func() { killed = killLeaders(killing, d, whole, &c.kills) })
+	killer.Go(func() { killLeaders(killing, d, whole, &c.kills) })
 	c.group.Wait()
 	stop()
 	killer.Wait()
@@ -46,6 +45,7 @@ func TestClientsPushAndPullDuringLeaderKills(t *testing.T) {
 	}
 	expectArtifactsListed(ctx, c.tallies["artifacts"], d, c.tallies["artifacts"].Rounds)
 	d.WaitConverged()
+	killed := c.kills.Count()
 	t.Logf("leader killed %d times", killed)
 	for name, y := range c.tallies {
 		t.Logf("%-9s %3d rounds: %d pushes and %d pulls; interrupted and retried: %d pushes, %d pulls",
@@ -66,13 +66,12 @@ type clientGroup struct {
 	until   time.Time
 	tallies map[string]*clienttools.Tally
 	group   sync.WaitGroup
-	// kills is locked for writing while a node is down, and for reading during a client's last attempt.
-	kills sync.RWMutex
+	kills   clienttools.Faults
 }
 
 // repeat runs rounds in the background until the time is up, and at least once.
 func (c *clientGroup) repeat(name string, round func(y *clienttools.Tally, i int)) {
-	y := &clienttools.Tally{T: c.t, PauseFaults: c.kills.RLocker()}
+	y := &clienttools.Tally{T: c.t, Faults: &c.kills}
 	c.tallies[name] = y
 	c.group.Go(func() {
 		for i := 0; (i == 0 || time.Now().Before(c.until)) && !c.t.Failed(); i++ {
@@ -146,25 +145,20 @@ func (c *clientGroup) startHeavyClients() {
 }
 
 // killLeaders repeatedly kills and restarts the leader until ctx ends, leaving the cluster healthy for the duration whole
-// in between. It leaves all nodes running and returns the number of kills.
-func killLeaders(ctx context.Context, d *harness.Cluster, whole time.Duration, kills sync.Locker) (killed int) {
+// in between. It leaves all nodes running.
+func killLeaders(ctx context.Context, d *harness.Cluster, whole time.Duration, kills *clienttools.Faults) {
 	for {
 		harness.Sleep(ctx, whole)
 		if ctx.Err() != nil {
-			return killed
+			return
 		}
-		killAndRestartLeader(ctx, d, kills)
-		killed++
+		var victim *harness.Node
+		kills.Inject(func() {
+			victim = d.Leader(30 * time.Second)
+			victim.Proc.Kill()
+		})
+		harness.Sleep(ctx, 500*time.Millisecond)
+		victim.Start()
+		victim.WaitReady()
 	}
-}
-
-// killAndRestartLeader holds kills until the node is ready again.
-func killAndRestartLeader(ctx context.Context, d *harness.Cluster, kills sync.Locker) {
-	kills.Lock()
-	defer kills.Unlock()
-	victim := d.Leader(30 * time.Second)
-	victim.Proc.Kill()
-	harness.Sleep(ctx, 500*time.Millisecond)
-	victim.Start()
-	victim.WaitReady()
 }
