@@ -60,8 +60,8 @@
 // # Non-guarantees
 //
 //   - A copy of a region's store is accepted as that store until a listing or a sample misses a layer.
-//   - A removal does not replace a remaining store's copy that is lost after the last check. Before command version 12, the last
-//     check of a layer that is deleted just before the last step is the preview of the scan.
+//   - A removal does not replace a remaining store's copy that is lost after the last check. Before command version 12, a layer
+//     that is deleted just before the last step is checked like one that is deleted just after it: by its recorded copies.
 //   - A layer crosses to a region again if a node or store fails during the download, or if a reader has waited 20 s for its next
 //     bytes. That can happen to a range far ahead of the download, and to a layer for which the node's disk has no room.
 //   - An object that is deleted from the replica externally is noticed only by the next comparison, unless the marker is
