@@ -56,6 +56,8 @@
 //     stores have them.
 //   - REGION-10: a node that drops a copy after a listing or a failed pull reads it once more, and records it again if it is intact,
 //     unless the store is being removed.
+//   - REGION-11: a removal searches its store for lost layers before its first and its last step, unless the store was declared lost.
+//     It recovers the intact copies, and waits while a copy is unreadable.
 //
 // # Non-guarantees
 //

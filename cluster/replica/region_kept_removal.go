@@ -53,6 +53,11 @@ func (c *removalCheck) checkKept(ctx context.Context, source RegionStore, row *m
 			return false, err
 		}
 	}
+	if hadPassed && meta.IsDrained(row) { // REGION-11. A recovered layer restarts the scan, which voids the last step.
+		if err := c.recoverLostLayers(ctx, row); err != nil {
+			return false, err
+		}
+	}
 	foundNew, err := c.confirmAllKept(ctx, targets, source, p)
 	p.passed = err == nil
 	// Reads may have taken long, so the next call repeats the preview, and checks the other conditions again.
@@ -136,11 +141,13 @@ func (r *Regions) compareKept(ctx context.Context, target, source RegionStore, k
 	return keptReadError(target.Region, l.Key, err)
 }
 
-// keptReadError adds advice for an unreadable copy. Only the operator may give it up, because it can be the only intact one.
+// unreadableAdvice is for an unreadable copy that blocks a removal. Only the operator may give it up.
+const unreadableAdvice = "it may be the only intact copy: make it readable, or delete it if that is impossible"
+
+// keptReadError adds advice for an unreadable copy.
 func keptReadError(region, key string, err error) error {
 	if blobs.IsUnreadable(err) {
-		err = fmt.Errorf("read %s, which older backups need: %w; it may be the only intact copy: "+
-			"make it readable, or delete it if that is impossible", key, err)
+		err = fmt.Errorf("read %s, which older backups need: %w; %s", key, err, unreadableAdvice)
 	}
 	return storeError(region, err)
 }

@@ -3,6 +3,7 @@ package replica
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"slices"
 
 	"golang.org/x/sync/errgroup"
@@ -147,8 +148,11 @@ func (r *Regions) recoverLostLayers(ctx context.Context, row *metav1.RegionStore
 func (r *Regions) recordIfIntact(ctx context.Context, s RegionStore, l paced.Layer) error {
 	health.Progress(ctx)
 	fault, err := r.watched[s.Region].limited.Check(ctx, s.Blobs, l)
-	if blobs.IsUnreadable(err) {
+	if blobs.IsUnreadable(err) && s.accepts() { // The store stays, and the scrub searches it again.
 		return nil
+	}
+	if blobs.IsUnreadable(err) { // REGION-11
+		return fmt.Errorf("read %s, the lost layer %s: %w; %s", l.Key, l.Digest, err, unreadableAdvice)
 	}
 	if err != nil || fault != paced.Intact {
 		return err
