@@ -56,8 +56,9 @@
 //     stores have them.
 //   - REGION-10: a node that drops a copy after a listing or a failed pull reads it once more, and records it again if it is intact,
 //     unless the store is being removed.
-//   - REGION-11: a removal searches its store for lost layers before its first and its last step, unless the store was declared lost.
-//     It recovers the intact copies, and waits while a copy is unreadable.
+//   - REGION-11: before its first and its last step, a removal searches its store for the layers that are lost or have no recorded
+//     copy. It also searches for a layer that the listing of a remaining store finds in none of its recorded stores. It recovers the
+//     intact copies, and waits while a copy is unreadable. From command version 12, it does not wait for a store that was declared lost.
 //
 // # Non-guarantees
 //

@@ -43,6 +43,8 @@ type Listing struct {
 
 	// progress, if not nil, records the layers that Reader has verified.
 	progress *readProgress
+	// forRemoval lets dropMissingCopies recover layers from the draining stores.
+	forRemoval bool
 
 	next func() (blobs.Object, error, bool)
 	last blobs.Object

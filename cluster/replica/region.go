@@ -139,6 +139,10 @@ type RegionStore struct {
 
 func (s RegionStore) accepts() bool { return meta.Accepts(&metav1.RegionStore{State: s.State}) }
 
+func (s RegionStore) isDraining() bool {
+	return s.State == metav1.RegionStoreState_REGION_STORE_STATE_DRAINING
+}
+
 // Writable reports whether the store should receive copies, and has passed its last probes.
 func (s RegionStore) Writable() bool { return s.accepts() && s.Err == nil && s.WriteErr == nil }
 

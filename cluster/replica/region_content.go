@@ -183,6 +183,9 @@ func (r *Regions) findReplaceable(ctx context.Context, s RegionStore, page []Lis
 			if found {
 				layers[i] = l.Layer
 			}
+			if !found && err == nil && listing.forRemoval && current.isIn(s.Region) {
+				return r.recoverFromDraining(ctx, s, l.Layer)
+			}
 			return err
 		})
 	}

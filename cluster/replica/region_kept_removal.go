@@ -49,12 +49,7 @@ func (c *removalCheck) checkKept(ctx context.Context, source RegionStore, row *m
 	p.preview.allowedAt = nil
 	hadPassed := p.passed
 	if hadPassed && needsPreview {
-		if ends, err := c.previewScan(ctx, row, &p.preview); !ends || err != nil {
-			return false, err
-		}
-	}
-	if hadPassed && meta.IsDrained(row) { // REGION-11. A recovered layer restarts the scan, which voids the last step.
-		if err := c.recoverLostLayers(ctx, row); err != nil {
+		if ends, err := c.previewScan(ctx, source, &p.preview); !ends || err != nil {
 			return false, err
 		}
 	}
@@ -63,6 +58,11 @@ func (c *removalCheck) checkKept(ctx context.Context, source RegionStore, row *m
 	// Reads may have taken long, so the next call repeats the preview, and checks the other conditions again.
 	if err != nil || !hadPassed || (needsPreview && foundNew) {
 		return false, err
+	}
+	if meta.IsDrained(row) { // REGION-11. A recovered layer restarts the scan, which voids the last step.
+		if err := c.recoverLostLayers(ctx, source); err != nil {
+			return false, err
+		}
 	}
 	p.preview.allowedAt = row.GetScannedThrough()
 	isUnchanged := p.targets == c.summarizeDamage(ctx, c.Targets(ctx)...)
@@ -141,13 +141,13 @@ func (r *Regions) compareKept(ctx context.Context, target, source RegionStore, k
 	return keptReadError(target.Region, l.Key, err)
 }
 
-// unreadableAdvice is for an unreadable copy that blocks a removal. Only the operator may give it up.
-const unreadableAdvice = "it may be the only intact copy: make it readable, or delete it if that is impossible"
+// errMayBeOnlyCopy is the advice for an unreadable copy that blocks a removal. Only the operator may give it up.
+var errMayBeOnlyCopy = errors.New("it may be the only intact copy: make it readable, or delete it if that is impossible")
 
 // keptReadError adds advice for an unreadable copy.
 func keptReadError(region, key string, err error) error {
 	if blobs.IsUnreadable(err) {
-		err = fmt.Errorf("read %s, which older backups need: %w; %s", key, err, unreadableAdvice)
+		err = fmt.Errorf("read %s, which older backups need: %w; %w", key, err, errMayBeOnlyCopy)
 	}
 	return storeError(region, err)
 }

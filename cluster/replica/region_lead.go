@@ -270,8 +270,8 @@ func (r *Regions) advance(ctx context.Context, row *metav1.RegionStore) error {
 	if meta.IsDrained(row) {
 		return r.propose(ctx, r.change(row.GetRegion(), 0, metav1.RegionStoreStep_REGION_STORE_STEP_FINISH_REMOVAL))
 	}
-	if len(row.GetScannedThrough()) == 0 {
-		if err := r.recoverLostLayers(ctx, row); err != nil {
+	if s, usable := usableStore(r.Stores(ctx), row); usable && len(row.GetScannedThrough()) == 0 {
+		if err := r.recoverLostLayers(ctx, s); err != nil {
 			return err
 		}
 	}

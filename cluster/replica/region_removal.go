@@ -35,8 +35,7 @@ type removalCheck struct {
 func (c *removalCheck) advanceRemovals(ctx context.Context) error {
 	c.history.observe(c.Stores(ctx))
 	err := c.scan(ctx, c.mayAdvance)
-	isBeingRemoved := func(s RegionStore) bool { return s.State == metav1.RegionStoreState_REGION_STORE_STATE_DRAINING }
-	if !slices.ContainsFunc(c.Stores(ctx), isBeingRemoved) {
+	if !slices.ContainsFunc(c.Stores(ctx), RegionStore.isDraining) {
 		clear(c.comparisons)
 		clear(c.damageFound)
 	}
@@ -83,7 +82,8 @@ func (c *removalCheck) mayAdvance(ctx context.Context, row *metav1.RegionStore) 
 		if verifyAll {
 			err = c.verifyLastStore(ctx, s, fmt.Sprint(started, " ", c.summarizeDamage(ctx, s)))
 		} else {
-			_, err = c.dropMissingCopies(ctx, s, Listing{Reader: c.watched[s.Region].limited, Damaged: isDamaged[s.Region]})
+			listing := Listing{Reader: c.watched[s.Region].limited, Damaged: isDamaged[s.Region], forRemoval: true}
+			_, err = c.dropMissingCopies(ctx, s, listing)
 		}
 		if err != nil {
 			return false, err

@@ -32,17 +32,17 @@ func (p *scanPreview) covers(row *metav1.RegionStore) bool {
 
 // previewScan reports whether all live layers of a draining store have enough other copies. A blocked preview first continues from
 // its cursor, so that waiting is cheap. It then starts again, because earlier layers may have lost copies during the wait.
-func (r *Regions) previewScan(ctx context.Context, row *metav1.RegionStore, p *scanPreview) (bool, error) {
+func (r *Regions) previewScan(ctx context.Context, source RegionStore, p *scanPreview) (bool, error) {
 	if p.isBlocked {
-		if err := r.continuePreview(ctx, row.GetRegion(), p); err != nil || p.isBlocked {
+		if err := r.continuePreview(ctx, source.Region, p); err != nil || p.isBlocked {
 			return false, err
 		}
 	}
-	if err := r.recoverLostLayers(ctx, row); err != nil { // A recovered layer lacks copies.
+	if err := r.recoverLostLayers(ctx, source); err != nil { // A recovered layer lacks copies.
 		return false, err
 	}
 	p.cursor = nil
-	err := r.continuePreview(ctx, row.GetRegion(), p)
+	err := r.continuePreview(ctx, source.Region, p)
 	return err == nil && !p.isBlocked, err
 }
 

@@ -3,7 +3,6 @@ package replica
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"slices"
 
 	"golang.org/x/sync/errgroup"
@@ -122,40 +121,4 @@ func (r *Regions) dropUnlessRepaired(ctx context.Context, s RegionStore, reader 
 		})
 	}
 	return checks.Wait()
-}
-
-// recoverLostLayers records a store's intact copies of the layers that have no recorded copy. A store that was declared lost may
-// return with them, and the scan of a fill or removal considers only recorded copies.
-func (r *Regions) recoverLostLayers(ctx context.Context, row *metav1.RegionStore) error {
-	s, usable := usableStore(r.Stores(ctx), row)
-	if !usable {
-		return nil
-	}
-	checks, ctx := errgroup.WithContext(ctx)
-	checks.SetLimit(concurrentStats)
-	err := ListCopies(ctx, r.cfg.Ledger, r.cfg.StoreName, nil, func(page []ListedLayer) error {
-		for _, l := range page {
-			if l.Lost || len(l.Regions) == 0 {
-				checks.Go(func() error { return r.recordIfIntact(ctx, s, l.Layer) })
-			}
-		}
-		health.Progress(ctx)
-		return nil
-	})
-	return storeError(s.Region, cmp.Or(checks.Wait(), err))
-}
-
-func (r *Regions) recordIfIntact(ctx context.Context, s RegionStore, l paced.Layer) error {
-	health.Progress(ctx)
-	fault, err := r.watched[s.Region].limited.Check(ctx, s.Blobs, l)
-	if blobs.IsUnreadable(err) && s.accepts() { // The store stays, and the scrub searches it again.
-		return nil
-	}
-	if blobs.IsUnreadable(err) { // REGION-11
-		return fmt.Errorf("read %s, the lost layer %s: %w; %s", l.Key, l.Digest, err, unreadableAdvice)
-	}
-	if err != nil || fault != paced.Intact {
-		return err
-	}
-	return r.note(ctx, &metav1.NoteRegionCopies{Store: s.ID, Copied: copyOf(l)})
 }
