@@ -56,9 +56,10 @@
 //     stores have them.
 //   - REGION-10: a node that drops a copy after a listing or a failed pull reads it once more, and records it again if it is intact,
 //     unless the store is being removed.
-//   - REGION-11: before its first and its last step, a removal searches its store for the layers that are lost or have no recorded
-//     copy. It also searches for a layer that the listing of a remaining store finds in none of its recorded stores. It recovers the
-//     intact copies, and waits while a copy is unreadable. From command version 12, it does not wait for a store that was declared lost.
+//   - REGION-11: a removal searches the removed store for the layers that are lost or have no recorded copy, before the first and the
+//     last step. If the listing of a remaining store finds that all recorded copies of a layer are missing, the removal searches for
+//     that layer too. It recovers the intact copies, and waits while a copy is unreadable. From command version 12, a store that was
+//     declared lost is not searched.
 //
 // # Non-guarantees
 //

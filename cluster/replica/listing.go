@@ -43,8 +43,8 @@ type Listing struct {
 
 	// progress, if not nil, records the layers that Reader has verified.
 	progress *readProgress
-	// forRemoval lets dropMissingCopies recover layers from the draining stores.
-	forRemoval bool
+	// recoverMissing, if not nil, is called by dropMissingCopies for a layer that is missing from all its recorded stores.
+	recoverMissing func(context.Context, RegionStore, paced.Layer) error
 
 	next func() (blobs.Object, error, bool)
 	last blobs.Object

@@ -183,8 +183,9 @@ func (r *Regions) findReplaceable(ctx context.Context, s RegionStore, page []Lis
 			if found {
 				layers[i] = l.Layer
 			}
-			if !found && err == nil && listing.forRemoval && current.isIn(s.Region) {
-				return r.recoverFromDraining(ctx, s, l.Layer)
+			isMissingEverywhere := !found && err == nil && current.isIn(s.Region)
+			if isMissingEverywhere && listing.recoverMissing != nil {
+				return listing.recoverMissing(ctx, s, l.Layer)
 			}
 			return err
 		})

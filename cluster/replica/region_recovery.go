@@ -12,6 +12,7 @@ import (
 
 	"github.com/pontoon-registry/pontoon/blobs"
 	"github.com/pontoon-registry/pontoon/blobs/paced"
+	"github.com/pontoon-registry/pontoon/meta"
 	"github.com/pontoon-registry/pontoon/meta/health"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
@@ -44,11 +45,13 @@ func (r *Regions) recoverLostLayers(ctx context.Context, s RegionStore) error {
 	})
 	err = cmp.Or(checks.Wait(), err)
 	if first := unreadable.Load(); err == nil && first != nil {
-		return *first
+		err = *first
 	}
-	return err
+	return storeError(s.Region, err)
 }
 
+// recoverLayer records a store's copy of a layer if it is intact. A draining store's copy can be recorded only if the layer is already
+// marked as lost, so any other layer is copied to a remaining store.
 func (r *Regions) recoverLayer(ctx context.Context, s RegionStore, l ListedLayer) error {
 	if intact, err := r.hasIntactCopy(ctx, s, l.Layer); !intact {
 		return err
@@ -56,53 +59,69 @@ func (r *Regions) recoverLayer(ctx context.Context, s RegionStore, l ListedLayer
 	if l.Lost || s.accepts() {
 		return r.note(ctx, &metav1.NoteRegionCopies{Store: s.ID, Copied: copyOf(l.Layer)})
 	}
-	// The state accepts a draining store's copy only for a layer that is already marked as lost.
-	targets := r.Targets(ctx)
-	if len(targets) == 0 || !targets[0].Writable() {
-		return fmt.Errorf("no store can receive the layer %s: %w", l.Digest, blobs.ErrUnavailable)
-	}
-	return r.copyAndRecord(ctx, targets[0], s, l.Layer)
+	return r.copyToRemaining(ctx, s, l.Layer, RegionStore.Writable)
 }
 
-// recoverFromDraining copies a layer that is missing from all its recorded stores to one of them, if a draining store has it.
-func (r *Regions) recoverFromDraining(ctx context.Context, target RegionStore, l paced.Layer) (failure error) {
-	sources := slices.DeleteFunc(r.Stores(ctx), func(s RegionStore) bool { return !s.isDraining() || s.Err != nil })
-	for _, source := range sources {
-		intact, err := r.hasIntactCopy(ctx, source, l)
-		if intact {
-			return r.copyAndRecord(ctx, target, source, l)
+// recoverFromDraining searches the draining stores for a layer that is missing from all its recorded stores, and copies it to target.
+// It fails if a store that may have the layer cannot be read.
+func (c *removalCheck) recoverFromDraining(ctx context.Context, target RegionStore, l paced.Layer) error {
+	var rows meta.RegionStores
+	failure := c.localView(ctx, func(v *meta.View) error {
+		rows = v.RegionStores()
+		return nil
+	})
+	isTarget := func(s RegionStore) bool { return s.ID == target.ID && s.Writable() }
+	for _, row := range rows.GetStores() {
+		if !isDraining(row) || c.isDeclaredLost(row) {
+			continue
 		}
-		failure = cmp.Or(failure, err)
+		source, usable := usableStore(c.Stores(ctx), row)
+		if !usable {
+			failure = cmp.Or(failure, storeError(row.GetRegion(), cmp.Or(source.Err, blobs.ErrUnavailable)))
+			continue
+		}
+		intact, err := c.hasIntactCopy(ctx, source, l)
+		if intact {
+			return c.copyToRemaining(ctx, source, l, isTarget)
+		}
+		failure = cmp.Or(failure, storeError(source.Region, err))
 	}
 	return failure
 }
 
-// hasIntactCopy reads a layer in a store. An unreadable copy is an error only if the store is draining, because the scrub searches
-// the other stores again.
+// hasIntactCopy reports whether a store has a layer with the right content. An unreadable copy is an error only if the store is
+// draining, because the scrub searches the other stores again.
 func (r *Regions) hasIntactCopy(ctx context.Context, s RegionStore, l paced.Layer) (bool, error) {
 	health.Progress(ctx)
 	fault, err := r.watched[s.Region].limited.Check(ctx, s.Blobs, l)
 	if !blobs.IsUnreadable(err) {
-		return err == nil && fault == paced.Intact, storeError(s.Region, err)
+		return err == nil && fault == paced.Intact, err
 	}
 	if s.accepts() {
 		return false, nil
 	}
-	if absent, statErr := isTooShort(ctx, s.Blobs, l); absent || statErr != nil {
-		return false, storeError(s.Region, statErr)
+	if absent, _ := isTooShort(ctx, s.Blobs, l); absent { // If this fails too, the error of the read describes the problem.
+		return false, nil
 	}
-	err = fmt.Errorf("read %s, a copy of the lost layer %s: %w; %w", l.Key, l.Digest, err, errMayBeOnlyCopy)
-	return false, storeError(s.Region, err)
+	return false, fmt.Errorf("read %s, a copy of the layer %s: %w; %w", l.Key, l.Digest, err, errMayBeOnlyCopy)
 }
 
-func (r *Regions) copyAndRecord(ctx context.Context, target, source RegionStore, l paced.Layer) error {
+// copyToRemaining copies a layer to the first remaining store that isTarget selects, verifies the copy, and records it. The store is
+// selected just before the write (REGION-1).
+func (r *Regions) copyToRemaining(ctx context.Context, source RegionStore, l paced.Layer, isTarget func(RegionStore) bool) error {
+	targets := r.Targets(ctx)
+	i := slices.IndexFunc(targets, isTarget)
+	if i < 0 {
+		return fmt.Errorf("no store can receive the layer %s now: %w", l.Digest, blobs.ErrUnavailable)
+	}
+	target := targets[i]
 	reader := r.watched[target.Region].limited
 	err := reader.CopyKey(ctx, target.Keys, source.Blobs, l)
 	if err == nil {
 		err = reader.Verify(ctx, target.Blobs, l)
 	}
 	if err != nil {
-		return storeError(target.Region, fmt.Errorf("copy the layer %s from region %s: %w", l.Digest, source.Region, err))
+		return fmt.Errorf("copy the layer %s from region %s to %s: %w", l.Digest, source.Region, target.Region, err)
 	}
 	return r.note(ctx, &metav1.NoteRegionCopies{Store: target.ID, Copied: copyOf(l)})
 }

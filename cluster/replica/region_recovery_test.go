@@ -135,6 +135,65 @@ func TestARemovalRecoversALayerThatIsLostWhileItWaits(t *testing.T) {
 	})
 }
 
+// REGION-11
+func TestARemovalWaitsForItsStoreToReturnBeforeItGivesUpALayer(t *testing.T) {
+	atBothVersions(t, func(t *testing.T, c *testRegions) {
+		c.addAll()
+		c.remove("ap")
+		l, us := c.pushTo(20, "eu"), c.regions["us"]
+		c.write(us.Store, l.Key, l.content)
+		readsResume := make(chan struct{})
+		c.primary.blobs.Set(blobstest.Fault{Action: "open", Wait: readsResume})
+		c.must(`change_region_store {region: "us" step: REGION_STORE_STEP_REMOVE}`)
+		c.damage(c.primary, l)
+		time.Sleep(30 * time.Second) // The leader has started to read eu.
+		us.silent.Store(true)
+		time.Sleep(10 * time.Second)
+		close(readsResume)
+		time.Sleep(time.Minute)
+		us.silent.Store(false)
+		c.expectRemoval()
+		c.expectIn("eu", l)
+	})
+}
+
+// REGION-11
+func TestARemovalDoesNotWaitForAnUnreadableCopyInAStoreThatWasDeclaredLost(t *testing.T) {
+	withRegions(t, testTransit, "eu1", func(t *testing.T, c *testRegions) {
+		c.addAll()
+		time.Sleep(time.Minute)
+		l := c.pushTo(20, "eu", "us", "ap")
+		c.regions["us"].blobs.Set(blobstest.Fault{Action: "open", Before: syscall.EIO})
+		c.must(`change_region_store {region: "us" step: REGION_STORE_STEP_REMOVE}`)
+		c.must(`change_region_store {region: "us" step: REGION_STORE_STEP_LOSE}`)
+		check(t, c.primary.Delete(t.Context(), l.Key))
+		check(t, c.regions["ap"].Delete(t.Context(), l.Key))
+		c.expectRemoval()
+	})
+}
+
+// REGION-1
+func TestARemovalRecoversNoLayerIntoAStoreThatHasLostItsMarker(t *testing.T) {
+	withRegions(t, testTransit, "eu1", func(t *testing.T, c *testRegions) {
+		c.addAll()
+		time.Sleep(time.Minute)
+		l := c.pushTo(20, "eu", "ap")
+		c.write(c.regions["us"].Store, l.Key, l.content)
+		listingResumes := make(chan struct{})
+		c.primary.blobs.Set(blobstest.Fault{Action: "list", Wait: listingResumes})
+		c.must(`change_region_store {region: "us" step: REGION_STORE_STEP_REMOVE}`)
+		check(t, c.regions["ap"].Delete(t.Context(), l.Key))
+		time.Sleep(10 * time.Second) // The leader has started to list eu.
+		c.primary.empty(t)
+		time.Sleep(20 * time.Second)
+		close(listingResumes)
+		time.Sleep(time.Minute)
+		if c.primary.has(l.Layer) || c.stores().Named("us") == nil {
+			t.Errorf("the layer was written to the emptied store, or the removal has finished: %v", c.stores())
+		}
+	})
+}
+
 func TestAnUnreadableCopyDoesNotStopTheRecoveryOfOtherLayers(t *testing.T) {
 	withRegions(t, testTransit, "eu1", func(t *testing.T, c *testRegions) {
 		layers, leader := c.pushMany(3*concurrentStats), c.nodes["eu1"]
@@ -145,7 +204,7 @@ func TestAnUnreadableCopyDoesNotStopTheRecoveryOfOtherLayers(t *testing.T) {
 		}
 		source, _ := usableStore(leader.Stores(t.Context()), c.stores().Named("us"))
 		source.State = metav1.RegionStoreState_REGION_STORE_STATE_DRAINING // A real removal would retry the read.
-		c.regions["us"].blobs.Set(blobstest.Fault{Action: "open", N: 1, Before: syscall.EIO})
+		c.regions["us"].blobs.Set(blobstest.Fault{Action: "open", N: 1, Before: syscall.EIO}, blobstest.Fault{Action: "stat", Before: syscall.EIO})
 		if err := leader.recoverLostLayers(t.Context(), source); !errors.Is(err, errMayBeOnlyCopy) {
 			t.Errorf("got %v, expected the error of the unreadable copy", err)
 		}

@@ -13,7 +13,7 @@ import (
 // listingMaxAge is how long a removal relies on a listing of the remaining stores.
 const listingMaxAge = time.Hour
 
-// removalCheck enforces REGION-4. One goroutine uses it.
+// removalCheck enforces REGION-4. One goroutine uses it, and waits for the concurrent checks that read it.
 type removalCheck struct {
 	*Regions
 	// listed is the time of the last listing, and removal the log index of the newest removal that it covers.
@@ -82,7 +82,7 @@ func (c *removalCheck) mayAdvance(ctx context.Context, row *metav1.RegionStore) 
 		if verifyAll {
 			err = c.verifyLastStore(ctx, s, fmt.Sprint(started, " ", c.summarizeDamage(ctx, s)))
 		} else {
-			listing := Listing{Reader: c.watched[s.Region].limited, Damaged: isDamaged[s.Region], forRemoval: true}
+			listing := Listing{Reader: c.watched[s.Region].limited, Damaged: isDamaged[s.Region], recoverMissing: c.recoverFromDraining}
 			_, err = c.dropMissingCopies(ctx, s, listing)
 		}
 		if err != nil {

@@ -35,7 +35,7 @@ func (h storeHistory) observe(stores []RegionStore) {
 func (c *removalCheck) checkSource(ctx context.Context, stores []RegionStore, row *metav1.RegionStore) error {
 	isUnusable := func(s RegionStore) bool { return s.Region == row.GetRegion() && !s.mayRespond() }
 	removal := row.GetChanged().GetIndex()
-	if row.GetLost() || c.withoutCopies[removal] || !slices.ContainsFunc(stores, isUnusable) {
+	if c.isDeclaredLost(row) || !slices.ContainsFunc(stores, isUnusable) {
 		return nil
 	}
 	system, _, err := c.currentStores(ctx)
@@ -47,6 +47,11 @@ func (c *removalCheck) checkSource(ctx context.Context, stores []RegionStore, ro
 	}
 	return storeError(row.GetRegion(), fmt.Errorf("its removal waits until it can be read: "+
 		"repair it; if it is destroyed, run `pontoon region declare-lost %s`", row.GetRegion()))
+}
+
+// isDeclaredLost reports whether a removal ignores its store. Before command version 12, checkSource must have confirmed the loss.
+func (c *removalCheck) isDeclaredLost(row *metav1.RegionStore) bool {
+	return row.GetLost() || c.withoutCopies[row.GetChanged().GetIndex()]
 }
 
 // hasNoCopies reports whether no layer has a recorded copy in a region's store.
