@@ -6,6 +6,7 @@ import (
 	"errors"
 	"io"
 	"strconv"
+	"strings"
 	"testing"
 	"testing/iotest"
 	"time"
@@ -63,6 +64,29 @@ func TestReadsFallBackAndRepair(t *testing.T) {
 					t.Errorf("the primary store is owned: %v, and %s is repaired: %v", owned, l.Key, !owned)
 				}
 			}
+		}
+	})
+}
+
+func TestTheAdviceForABlockedRepairNamesTheOwnershipOfThePrimaryStore(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *testCluster) {
+		l := c.push(10)
+		c.lead()
+		c.expectComplete(untilCopied)
+		c.notOwner.Store(true)
+		check(t, c.primary.Delete(t.Context(), l.Key))
+		check(t, read(t.Context(), c.node.Fallback(c.primary.blobs), l, 0))
+		time.Sleep(time.Minute)
+		var advice []string
+		for _, job := range c.jobs.Status(t.Context()) {
+			for _, problem := range job.Problems {
+				if strings.Contains(problem.Message, "the primary store is not repaired") {
+					advice = append(advice, problem.Advice)
+				}
+			}
+		}
+		if len(advice) != 1 || !strings.Contains(advice[0], "pontoon gc status") {
+			t.Errorf("got the advice %q, expected the command that shows the owner", advice)
 		}
 	})
 }

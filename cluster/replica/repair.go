@@ -135,7 +135,8 @@ var ErrNoCopy = errors.New("the replica has no intact copy")
 // primary store has this cluster's ownership marker, because an emptied store cannot be told apart from a wrong one.
 func (r *Replica) Repair(ctx context.Context, l paced.Layer) error {
 	if err := r.cfg.Owns(ctx); err != nil {
-		return fmt.Errorf("the primary store is not repaired: %w", err)
+		return health.Advise(fmt.Errorf("the primary store is not repaired: %w", err),
+			"check that the primary store is reachable and belongs to this cluster; `pontoon gc status` shows its owner")
 	}
 	// A check after the read could pass on a volume that was mounted in the meantime.
 	unmounted := r.CheckMounted(ctx)
