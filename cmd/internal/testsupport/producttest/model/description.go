@@ -1,6 +1,9 @@
 package model
 
-import "cmp"
+import (
+	"cmp"
+	"slices"
+)
 
 // Described is promised by reference/repositories.md.
 const Described Invariant = "a description stays with its repository, also in the trash, in a backup and under a new name"
@@ -79,7 +82,7 @@ func getDescription(s *Site, p *Prediction, op Op) {
 // leaves open whether a restore of single images counts, or a restore that adds nothing.
 func inheritDescription(s *Site, p *Prediction, op Op) {
 	r := s.Repos[op.Repo]
-	restores := op.Kind == "restore-repo" || op.Kind == "restore-tag" || op.Kind == "restore-manifest"
+	restores := slices.Contains([]string{"restore-repo", "restore-tag", "restore-manifest", "undo-retention"}, op.Kind)
 	if !restores || r == nil || r.Description != "" {
 		return
 	}
