@@ -3,6 +3,8 @@ package producttest
 import (
 	"context"
 	"fmt"
+	"slices"
+	"strings"
 
 	"github.com/pontoon-registry/pontoon/cmd/internal/testsupport/producttest/model"
 	"github.com/pontoon-registry/pontoon/cmd/internal/testsupport/producttest/site"
@@ -20,7 +22,11 @@ func checkJobs(ctx context.Context, w *site.World, m *model.World) error {
 			return fmt.Errorf("get the status of %s: %w", s.URL, err)
 		}
 		for _, job := range status.GetJobs() {
-			if len(job.GetProblems()) > 0 && !m.Disrupted[job.GetName()] {
+			isUnexplained := func(p *adminv1.JobProblem) bool {
+				part, _, _ := strings.Cut(p.GetMessage(), ":")
+				return !m.Disrupted[job.GetName()] && !m.Disrupted[job.GetName()+": "+part]
+			}
+			if slices.ContainsFunc(job.GetProblems(), isUnexplained) {
 				return &model.Violation{Invariant: healthyJobs, Op: model.Op{Kind: job.GetName()}, Detail: job.String()}
 			}
 		}

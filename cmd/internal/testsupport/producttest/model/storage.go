@@ -154,7 +154,7 @@ func repairLayer(s *Site, p *Prediction, op Op) {
 	if len(s.regions) > 1 || s.layout == WithReplica { // another store serves the layer
 		p.Expect(Repaired, string(OK))
 		if s.paused && s.layout == WithReplica { // the cluster does not own the primary store, and reports that it cannot repair it
-			p.afterCommit(func() { s.world.Disrupted["replica-watch"] = true })
+			p.afterCommit(func() { s.world.Disrupted["replica-watch: repair the primary store"] = true })
 		}
 		return
 	}

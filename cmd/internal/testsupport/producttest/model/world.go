@@ -28,7 +28,7 @@ type World struct {
 	Now      time.Duration  // since the start of the run
 	Accepted map[string]int // writes by kind
 	Rejected map[string]int
-	// Disrupted has the names of the jobs that have had a reason to report a problem.
+	// Disrupted has the names of the jobs that have had a reason to report a problem. "JOB: PART" names one part of a job.
 	Disrupted map[string]bool
 
 	features  []Feature
