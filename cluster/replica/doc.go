@@ -58,8 +58,8 @@
 //     unless the store is being removed.
 //   - REGION-11: a removal searches the removed store for the layers that are lost or have no recorded copy, before the first and the
 //     last step. If the listing of a remaining store finds that all recorded copies of a layer are missing, the removal searches for
-//     that layer too. It recovers the intact copies, and waits while a copy is unreadable. From command version 12, a store that was
-//     declared lost is not searched.
+//     that layer too. It recovers the intact copies, and waits while a copy is unreadable. A store that was declared lost is not
+//     searched from command version 12, and may be omitted before that version.
 //
 // # Non-guarantees
 //

@@ -63,7 +63,7 @@ func (r *Regions) recoverLayer(ctx context.Context, s RegionStore, l ListedLayer
 }
 
 // recoverFromDraining searches the draining stores for a layer that is missing from all its recorded stores, and copies it to target.
-// It fails if a store that may have the layer cannot be read.
+// It skips the stores that were declared lost. If it finds no intact copy, it fails if a store could not be read.
 func (c *removalCheck) recoverFromDraining(ctx context.Context, target RegionStore, l paced.Layer) error {
 	var rows meta.RegionStores
 	failure := c.localView(ctx, func(v *meta.View) error {
