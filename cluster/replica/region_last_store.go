@@ -36,7 +36,9 @@ func (c *removalCheck) verifyLastStore(ctx context.Context, last RegionStore, na
 		p = &readProgress{checkpoints: checkpoints, through: string(checkpoints.Load(ctx, ""))}
 		c.reads[name] = p
 	}
-	listing := Listing{Reader: c.watched[last.Region].limited, Damaged: true, Needs: p.needs, progress: p, recoverMissing: c.recoverFromDraining}
+	listing := Listing{
+		Reader: c.watched[last.Region].limited, Damaged: true, Needs: p.needs, progress: p, recoverMissing: c.recoverFromDraining,
+	}
 	_, err := c.dropMissingCopies(ctx, last, listing)
 	return err
 }
