@@ -266,6 +266,9 @@ func listFetched(s *Site, p *Prediction, op Op) {
 			p.Expect(CacheContents, Reference(tag, r.Tags[tag].Image))
 		}
 	}
+	for _, image := range s.leftovers[op.Repo] {
+		p.Allow(Reference("", image))
+	}
 	p.Commit = func(result Result) {
 		for _, value := range result.Values {
 			tag, image := parseReference(value)
