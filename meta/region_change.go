@@ -107,7 +107,10 @@ func (t regions) remove(s RegionStores, store *metav1.RegionStore) error {
 	isLast := len(s.GetStores()) == 1 && isComplete && t.tx.system.GetVersion() >= version12
 	wasLost := store.GetState() == storeNew
 	t.startScan(store, storeDraining)
-	store.Lost = wasLost && t.tx.system.GetVersion() >= version12
+	if t.tx.system.GetVersion() >= version12 {
+		store.Lost = wasLost
+		restartDrains(s.GetStores())
+	}
 	if countAccepting(s.GetStores()) == 0 && !isLast {
 		return conflict(metav1.Noun_NOUN_STORE,
 			"region %q: no other store could take its layers: add a region first", clip(store.GetRegion()))
@@ -155,7 +158,7 @@ func (t regions) lose(s RegionStores, store *metav1.RegionStore) error {
 	return nil
 }
 
-// restartDrains restarts the scans of the draining stores, after the loss of copies that these scans may have counted.
+// restartDrains restarts the scans of the draining stores. They may have counted a copy that is now lost, or whose store is now draining.
 func restartDrains(stores []*metav1.RegionStore) {
 	for _, store := range stores {
 		if store.GetState() == storeDraining {
@@ -192,13 +195,18 @@ func (r *rows) nextScanPage(s RegionStores, store *metav1.RegionStore, n int) (p
 	if store.GetState() != storeDraining {
 		return page, more
 	}
-	needed := min(safeCopies, countStores(s.GetStores(), storeNew, storeFilling, storeFilled))
 	for i, b := range page {
-		if s.holds(store, b.Blob) && countAccepting(s.Holders(b.Blob)) < needed && r.isCopied(b.Blob) {
+		if s.holds(store, b.Blob) && s.LacksRemainingCopies(b.Blob) && r.isCopied(b.Blob) {
 			return page[:i], true
 		}
 	}
 	return page, more
+}
+
+// LacksRemainingCopies reports whether a blob has too few recorded copies in the stores that are not draining.
+func (s RegionStores) LacksRemainingCopies(blob *metav1.Blob) bool {
+	remaining := countStores(s.GetStores(), storeNew, storeFilling, storeFilled)
+	return countAccepting(s.Holders(blob)) < min(safeCopies, remaining)
 }
 
 // isCopied reports whether a blob belongs in every regional store.
