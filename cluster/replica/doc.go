@@ -56,10 +56,10 @@
 //     stores have them.
 //   - REGION-10: a node that drops a copy after a listing or a failed pull reads it once more, and records it again if it is intact,
 //     unless the store is being removed.
-//   - REGION-11: a removal searches the removed store for the layers that are lost or have no recorded copy, before the first and the
-//     last step. If the listing of a remaining store finds that all recorded copies of a layer are missing, the removal searches for
-//     that layer too. It recovers the intact copies, and waits while a copy is unreadable. A store that was declared lost is not
-//     searched from command version 12, and may be omitted before that version.
+//   - REGION-11: before the first and the last step, a removal searches the removed store for unrecorded copies of the layers that
+//     are lost, or that lack copies in the remaining stores. If the listing of a remaining store finds that all recorded copies of a
+//     layer are missing, the removal searches for that layer too. It recovers the intact copies, and waits while a copy is unreadable.
+//     A store that was declared lost is not searched from command version 12, and may be omitted before that version.
 //
 // # Non-guarantees
 //

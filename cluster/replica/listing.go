@@ -60,6 +60,8 @@ type ListedLayer struct {
 	// Found counts the listed stores that have the layer.
 	Found int
 
+	// lacksRemainingCopies is true if the stores that are not draining have too few recorded copies.
+	lacksRemainingCopies bool
 	// suspect is true if the scrub has failed to read or repair the layer.
 	suspect bool
 	// keptFor is the ID of the oldest backup, if the layer is deleted and kept for it.
@@ -169,6 +171,7 @@ func readLayers(ctx context.Context, ledger meta.Ledger, storeName, after string
 				return err
 			}
 			l := ListedLayer{Layer: paced.Layer{Key: row.Key, Digest: d.String(), Size: blob.GetSize()}, Lost: blob.GetLost()}
+			l.lacksRemainingCopies = stores.LacksRemainingCopies(blob)
 			for _, holder := range stores.Holders(blob) {
 				l.Regions = append(l.Regions, holder.GetRegion())
 			}

@@ -59,8 +59,8 @@ func (c *removalCheck) checkKept(ctx context.Context, source RegionStore, row *m
 	if err != nil || !hadPassed || (needsPreview && foundNew) {
 		return false, err
 	}
-	if meta.IsDrained(row) { // REGION-11. A recovered layer restarts the scan, which voids the last step.
-		if err := c.recoverLostLayers(ctx, source); err != nil {
+	if meta.IsDrained(row) { // REGION-11. Recovering a lost layer restarts the scan, which voids the last step.
+		if err := c.recoverUnrecorded(ctx, source); err != nil {
 			return false, err
 		}
 	}

@@ -271,7 +271,7 @@ func (r *Regions) advance(ctx context.Context, row *metav1.RegionStore) error {
 		return r.propose(ctx, r.change(row.GetRegion(), 0, metav1.RegionStoreStep_REGION_STORE_STEP_FINISH_REMOVAL))
 	}
 	if s, usable := usableStore(r.Stores(ctx), row); usable && len(row.GetScannedThrough()) == 0 {
-		if err := r.recoverLostLayers(ctx, s); err != nil {
+		if err := r.recoverUnrecorded(ctx, s); err != nil {
 			return err
 		}
 	}

@@ -20,15 +20,15 @@ import (
 // A store can have copies that are not recorded: it may have returned after it was declared lost, or a copy may have been dropped
 // while it was unreadable. The scan of a fill or removal considers only recorded copies, so the leader searches for the others.
 
-// recoverLostLayers recovers a store's intact copies of the layers that have no recorded copy. It fails if the store is draining and
-// such a copy is unreadable (REGION-11), but still recovers the other layers.
-func (r *Regions) recoverLostLayers(ctx context.Context, s RegionStore) error {
+// recoverUnrecorded recovers a store's intact copies of the layers that needsSearch selects. It fails if the store is draining and such a
+// copy is unreadable (REGION-11), but still recovers the other layers.
+func (r *Regions) recoverUnrecorded(ctx context.Context, s RegionStore) error {
 	var unreadable atomic.Pointer[error]
 	checks, ctx := errgroup.WithContext(ctx)
 	checks.SetLimit(concurrentStats)
 	err := ListCopies(ctx, r.cfg.Ledger, r.cfg.StoreName, nil, func(page []ListedLayer) error {
 		for _, l := range page {
-			if !l.Lost && len(l.Regions) > 0 {
+			if !needsSearch(s, l) {
 				continue
 			}
 			checks.Go(func() error {
@@ -50,16 +50,38 @@ func (r *Regions) recoverLostLayers(ctx context.Context, s RegionStore) error {
 	return storeError(s.Region, err)
 }
 
-// recoverLayer records a store's copy of a layer if it is intact. A draining store's copy can be recorded only if the layer is already
-// marked as lost, so any other layer is copied to a remaining store.
+// needsSearch reports whether a store must be searched for an unrecorded copy of a layer. That is true for a layer without recorded
+// copies. A draining store is also searched for the layers that lack copies in the remaining stores, because its scan skips them.
+func needsSearch(s RegionStore, l ListedLayer) bool {
+	if l.Lost || len(l.Regions) == 0 {
+		return true
+	}
+	return s.isDraining() && l.lacksRemainingCopies && !l.IsExpectedIn(s.Region)
+}
+
+// recoverLayer records a store's copy of a layer if it is intact, unless a remaining store has an intact recorded copy. A draining
+// store's copy can be recorded only if the layer is already marked as lost, so any other layer is copied to a remaining store.
 func (r *Regions) recoverLayer(ctx context.Context, s RegionStore, l ListedLayer) error {
-	if intact, err := r.hasIntactCopy(ctx, s, l.Layer); !intact {
+	intact, err := r.hasIntactCopy(ctx, s, l.Layer)
+	mayHaveCopy := intact || errors.Is(err, errMayBeOnlyCopy)
+	if mayHaveCopy && r.isIntactInRemaining(ctx, l) {
+		return nil
+	}
+	if !intact {
 		return err
 	}
 	if l.Lost || s.accepts() {
 		return r.note(ctx, &metav1.NoteRegionCopies{Store: s.ID, Copied: copyOf(l.Layer)})
 	}
-	return r.copyToRemaining(ctx, s, l.Layer, RegionStore.Writable)
+	isTarget := func(target RegionStore) bool { return target.Writable() && !l.IsExpectedIn(target.Region) }
+	return r.copyToRemaining(ctx, s, l.Layer, isTarget)
+}
+
+// isIntactInRemaining reports whether a remaining store has a recorded copy of a layer that can be read and is intact.
+func (r *Regions) isIntactInRemaining(ctx context.Context, l ListedLayer) bool {
+	return slices.ContainsFunc(r.Targets(ctx), func(s RegionStore) bool {
+		return s.Err == nil && l.IsExpectedIn(s.Region) && r.watched[s.Region].limited.Verify(ctx, s.Blobs, l.Layer) == nil
+	})
 }
 
 // recoverFromDraining searches the draining stores for a layer that is missing from all its recorded stores, and copies it to target.

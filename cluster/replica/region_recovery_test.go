@@ -72,7 +72,7 @@ func TestARemovalWaitsWhileItsCopyOfALostLayerIsUnreadable(t *testing.T) {
 				if !exists {
 					t.Fatal("the only intact copy is released")
 				}
-				err := c.nodes["eu1"].recoverLostLayers(t.Context(), source)
+				err := c.nodes["eu1"].recoverUnrecorded(t.Context(), source)
 				if err == nil || !strings.Contains(err.Error(), l.Key) || !strings.Contains(err.Error(), "make it readable") {
 					t.Errorf("got %v, expected the key and the remedy", err)
 				}
@@ -118,6 +118,52 @@ func TestARemovalRecoversALayerWhoseOnlyRecordedStoreWasDeclaredLost(t *testing.
 		c.expectRemoval()
 		c.expectIn("eu", l)
 	})
+}
+
+// REGION-11
+func TestARemovalRecoversALayerWhoseOnlyRecordedCopyCannotBeCopied(t *testing.T) {
+	for name, isDraining := range map[string]bool{"in a draining store": true, "in a remaining store": false} {
+		t.Run(name, func(t *testing.T) {
+			atBothVersions(t, func(t *testing.T, c *testRegions) {
+				c.addAll()
+				time.Sleep(time.Minute)
+				c.regions["ap"].blobs.Set(blobstest.Fault{Action: "open", Before: syscall.EIO}) // The copiers cannot supply eu.
+				l := c.pushTo(20, "ap")
+				if isDraining {
+					c.must(`change_region_store {region: "ap" step: REGION_STORE_STEP_REMOVE}`)
+				}
+				c.removeUSWithUnrecordedCopy(l)
+				c.expectRemoval()
+				c.expectIn("eu", l)
+			})
+		})
+	}
+}
+
+// REGION-11
+func TestARemovalDoesNotWaitForAnUnreadableCopyOfALayerThatIsIntactElsewhere(t *testing.T) {
+	atBothVersions(t, func(t *testing.T, c *testRegions) {
+		c.addAll()
+		time.Sleep(time.Minute)
+		l := c.pushTo(20, "eu")
+		c.regions["ap"].rejectPuts(l.Key)
+		c.regions["us"].blobs.Set(blobstest.Fault{Action: "open", Before: syscall.EIO})
+		c.removeUSWithUnrecordedCopy(l)
+		c.expectRemoval()
+		c.expectIn("eu", l)
+	})
+}
+
+// removeUSWithUnrecordedCopy starts the removal of us, which has a copy of a layer that is not recorded.
+func (c *testRegions) removeUSWithUnrecordedCopy(l testLayer) {
+	c.t.Helper()
+	c.write(c.regions["us"].Store, l.Key, l.content)
+	c.must(`change_region_store {region: "us" step: REGION_STORE_STEP_REMOVE}`)
+	var blob *metav1.Blob
+	c.view(func(v *meta.View) { blob, _ = v.StoredBlob(meta.Digest(l.packed())) })
+	if c.stores().Has(blob, "us") {
+		c.t.Fatal("a copier has recorded the copy")
+	}
 }
 
 // REGION-11
@@ -205,7 +251,7 @@ func TestAnUnreadableCopyDoesNotStopTheRecoveryOfOtherLayers(t *testing.T) {
 		source, _ := usableStore(leader.Stores(t.Context()), c.stores().Named("us"))
 		source.State = metav1.RegionStoreState_REGION_STORE_STATE_DRAINING // A real removal would retry the read.
 		c.regions["us"].blobs.Set(blobstest.Fault{Action: "open", N: 1, Before: syscall.EIO}, blobstest.Fault{Action: "stat", Before: syscall.EIO})
-		if err := leader.recoverLostLayers(t.Context(), source); !errors.Is(err, errMayBeOnlyCopy) {
+		if err := leader.recoverUnrecorded(t.Context(), source); !errors.Is(err, errMayBeOnlyCopy) {
 			t.Errorf("got %v, expected the error of the unreadable copy", err)
 		}
 		isRecovered := func(l testLayer) bool { return !c.isLost(l) }

@@ -38,7 +38,7 @@ func (r *Regions) previewScan(ctx context.Context, source RegionStore, p *scanPr
 			return false, err
 		}
 	}
-	if err := r.recoverLostLayers(ctx, source); err != nil { // A recovered layer lacks copies.
+	if err := r.recoverUnrecorded(ctx, source); err != nil { // The preview must include the lost layers that it recovers.
 		return false, err
 	}
 	p.cursor = nil
