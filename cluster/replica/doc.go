@@ -58,8 +58,9 @@
 //     unless the store is being removed.
 //   - REGION-11: before the first and the last step, a removal searches the removed store for unrecorded copies of the layers that
 //     are lost, or that lack copies in the remaining stores. If the listing of a remaining store finds that all recorded copies of a
-//     layer are missing, the removal searches for that layer too. It recovers the intact copies, and waits while a copy is unreadable.
-//     A store that was declared lost is not searched from command version 12, and may be omitted before that version.
+//     layer are missing, the removal searches for that layer too. Unless a remaining store has an intact recorded copy, it recovers
+//     the intact copies, and waits while a copy is unreadable. A store that was declared lost is not searched from command version 12,
+//     and may be omitted before that version.
 //
 // # Non-guarantees
 //

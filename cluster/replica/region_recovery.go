@@ -20,8 +20,8 @@ import (
 // A store can have copies that are not recorded: it may have returned after it was declared lost, or a copy may have been dropped
 // while it was unreadable. The scan of a fill or removal considers only recorded copies, so the leader searches for the others.
 
-// recoverUnrecorded recovers a store's intact copies of the layers that needsSearch selects. It fails if the store is draining and such a
-// copy is unreadable (REGION-11), but still recovers the other layers.
+// recoverUnrecorded calls recoverLayer for the layers that needsSearch selects. It fails if the store is draining and a needed copy is
+// unreadable (REGION-11), but still recovers the other layers.
 func (r *Regions) recoverUnrecorded(ctx context.Context, s RegionStore) error {
 	var unreadable atomic.Pointer[error]
 	checks, ctx := errgroup.WithContext(ctx)
