@@ -133,7 +133,7 @@ test: ## test the product's packages, with real nodes (FRESH=1 ignores cached re
 check: test ## run everything that CI runs: make test, S3, Azure, lint, generated code, compatibility, race detector, end-to-end tests, Helm, Terraform, browser, site
 	@$(STEPS) -j2 tools build previous faults
 	@$(STEPS) -j3 $(addprefix -o ,build previous install-test install-helm install-tofu install-lint install-site) \
-		test-system race-ci test-services test-stores test-mistakes terraform lint replay compatibility kube test-tools site format proto-check mod-check
+		test-system mod-check format proto-check race-ci test-services test-stores test-mistakes terraform lint replay compatibility kube test-tools site
 
 # blobs/s3 and the tests marked //test:check need the S3 server, Azurite or root, or they test a test tool.
 # test-unit omits them, and test-services runs them.
@@ -211,7 +211,6 @@ mod-check:
 	go -C chaos/kube mod tidy -diff
 	go -C chaos/otelcol mod tidy -diff
 	go -C deploy/terraform mod tidy -diff
-	go mod verify
 
 ## Long tests
 

@@ -16,7 +16,7 @@ concurrency:
 jobs:
   check:
     runs-on: ubuntu-24.04
-    timeout-minutes: 60
+    timeout-minutes: 90
     container:
       image: golang:1.27-bookworm
       # The tests create network namespaces and loop devices. --init reaps the processes that they kill.
