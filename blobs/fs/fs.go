@@ -82,6 +82,8 @@ type Store struct {
 	perm os.FileMode
 	// root is the directory that path named when it was last resolved; see Follow.
 	root atomic.Pointer[os.Root]
+	// missing is the value of root while the directory does not exist.
+	missing *os.Root
 	// awaitsMount is true until a directory with Config.MayHang has responded once.
 	awaitsMount atomic.Bool
 
@@ -98,12 +100,12 @@ func Open(_ context.Context, c Config) (*Store, error) {
 	if c.Perm == 0 {
 		c.Perm = 0o750
 	}
-	s := &Store{path: c.Root, perm: c.Perm, synced: map[string]bool{}}
-	placeholder, err := closedRoot()
+	missing, err := closedRoot()
 	if err != nil {
 		return nil, fmt.Errorf("open directory store %s: %w", c.Root, err)
 	}
-	s.root.Store(placeholder)
+	s := &Store{path: c.Root, perm: c.Perm, missing: missing, synced: map[string]bool{}}
+	s.root.Store(missing)
 	if !c.Existing {
 		return s, s.Make()
 	}

@@ -35,39 +35,51 @@ func (s *Store) Follow() (changed bool, err error) {
 		}
 		s.awaitsMount.Store(false)
 	}
-	pathInfo, err := os.Stat(s.path)
-	if err != nil {
-		if !errors.Is(err, iofs.ErrNotExist) {
-			return false, translateError(err)
+	// If a concurrent call switches first, this call must look again. It could otherwise close a directory that is in use.
+	for {
+		previous := s.dir()
+		next, err := s.resolve(previous)
+		if err != nil {
+			return false, err
 		}
-		placeholder, cerr := closedRoot()
-		if cerr != nil {
-			return false, cerr
+		if next == s.missing {
+			err = fmt.Errorf("%s: %w", s.path, ErrMissing)
 		}
-		return s.switchDir(placeholder), fmt.Errorf("%s: %w", s.path, ErrMissing)
+		if next == previous {
+			return false, err
+		}
+		if s.root.CompareAndSwap(previous, next) {
+			return s.finishSwitch(previous, next), err
+		}
+		_ = next.Close() // it was never used
 	}
-	if openInfo, err := s.dir().Stat("."); err == nil && os.SameFile(openInfo, pathInfo) {
-		return false, nil
-	}
-	root, err := os.OpenRoot(s.path)
-	if err != nil {
-		return false, translateError(err)
-	}
-	return s.switchDir(root), nil
 }
 
-// switchDir replaces the current directory. It returns false if both the old and the new directory are missing.
-func (s *Store) switchDir(to *os.Root) (changed bool) {
-	_, err := to.Stat(".")
-	previous := s.root.Swap(to)
-	if _, statErr := previous.Stat("."); statErr == nil || err == nil {
-		changed = true
+// resolve returns the directory that the store's path names: current, a newly opened one, or s.missing.
+func (s *Store) resolve(current *os.Root) (*os.Root, error) {
+	pathInfo, err := os.Stat(s.path)
+	if errors.Is(err, iofs.ErrNotExist) {
+		return s.missing, nil
 	}
+	if err != nil {
+		return nil, translateError(err)
+	}
+	if openInfo, err := current.Stat("."); err == nil && os.SameFile(openInfo, pathInfo) {
+		return current, nil
+	}
+	root, err := os.OpenRoot(s.path)
+	return root, translateError(err)
+}
+
+// finishSwitch releases the previous directory. It returns false if neither directory is accessible.
+func (s *Store) finishSwitch(previous, next *os.Root) (changed bool) {
+	_, previousErr := previous.Stat(".")
+	_, nextErr := next.Stat(".")
 	_ = previous.Close() // a directory handle has nothing to flush
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	clear(s.synced)
-	return changed
+	return previousErr == nil || nextErr == nil
 }
 
 // Make creates the store's directory and its subdirectory for small objects if they do not exist.

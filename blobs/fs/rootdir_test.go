@@ -4,7 +4,11 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"strconv"
+	"sync/atomic"
 	"testing"
+
+	"golang.org/x/sync/errgroup"
 
 	"github.com/pontoon-registry/pontoon/blobs"
 )
@@ -70,6 +74,38 @@ func TestUploadFailsIfRootIsReplaced(t *testing.T) {
 	}
 	if p, err := w.Close(t.Context()); !errors.Is(err, blobs.ErrUnavailable) {
 		t.Errorf("answered %+v, %v", p, err)
+	}
+}
+
+// TestConcurrentFollowKeepsANewDirectoryOpen creates a directory while other goroutines follow its path, as a node's probes do
+// when an operator adds a store.
+func TestConcurrentFollowKeepsANewDirectoryOpen(t *testing.T) {
+	top := t.TempDir()
+	for round := range 500 {
+		s, err := Open(t.Context(), Config{Root: filepath.Join(top, strconv.Itoa(round)), Existing: true})
+		if err != nil {
+			t.Fatal(err)
+		}
+		var probes errgroup.Group
+		var made atomic.Bool
+		for range 4 {
+			probes.Go(func() error {
+				for !made.Load() {
+					if _, err := s.Follow(); err != nil && !errors.Is(err, ErrMissing) {
+						return err
+					}
+				}
+				return nil
+			})
+		}
+		makeErr := s.Make()
+		opened := s.dir()
+		made.Store(true)
+		probeErr := probes.Wait()
+		_, statErr := opened.Stat(objectsDir)
+		if err := errors.Join(makeErr, probeErr, statErr, s.Close()); err != nil {
+			t.Fatalf("round %d: %v", round, err)
+		}
 	}
 }
 
