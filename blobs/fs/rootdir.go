@@ -35,7 +35,7 @@ func (s *Store) Follow() (changed bool, err error) {
 		}
 		s.awaitsMount.Store(false)
 	}
-	// If a concurrent call switches first, this call must look again. It could otherwise close a directory that is in use.
+	// Retry if a concurrent call switched first. Replacing that call's directory would close a handle that is in use.
 	for {
 		previous := s.dir()
 		next, err := s.resolve(previous)
@@ -48,14 +48,16 @@ func (s *Store) Follow() (changed bool, err error) {
 		if next == previous {
 			return false, err
 		}
+		_, nextErr := next.Stat(".")
 		if s.root.CompareAndSwap(previous, next) {
-			return s.finishSwitch(previous, next), err
+			wasAccessible := s.closeReplaced(previous)
+			return wasAccessible || nextErr == nil, err
 		}
-		_ = next.Close() // it was never used
+		_ = next.Close() // no other call uses it, or it is s.missing and already closed
 	}
 }
 
-// resolve returns the directory that the store's path names: current, a newly opened one, or s.missing.
+// resolve returns the directory that the store's path names: current, a newly opened directory, or s.missing.
 func (s *Store) resolve(current *os.Root) (*os.Root, error) {
 	pathInfo, err := os.Stat(s.path)
 	if errors.Is(err, iofs.ErrNotExist) {
@@ -71,16 +73,21 @@ func (s *Store) resolve(current *os.Root) (*os.Root, error) {
 	return root, translateError(err)
 }
 
-// finishSwitch releases the previous directory. It returns false if neither directory is accessible.
-func (s *Store) finishSwitch(previous, next *os.Root) (changed bool) {
-	_, previousErr := previous.Stat(".")
-	_, nextErr := next.Stat(".")
+// closeReplaced closes a directory that is no longer in use.
+func (s *Store) closeReplaced(previous *os.Root) (wasAccessible bool) {
+	if previous != s.missing {
+		s.replacements.Add(1)
+	}
+	_, err := previous.Stat(".")
 	_ = previous.Close() // a directory handle has nothing to flush
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	clear(s.synced)
-	return previousErr == nil || nextErr == nil
+	return err == nil
 }
+
+// Replacements returns how often Follow has left an open directory. Follow itself reports a change to only one of its callers.
+func (s *Store) Replacements() uint64 { return s.replacements.Load() }
 
 // Make creates the store's directory and its subdirectory for small objects if they do not exist.
 func (s *Store) Make() error {

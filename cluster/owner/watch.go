@@ -69,6 +69,9 @@ type Store struct {
 	// for a bucket.
 	Follow func() (changed, missing bool, err error)
 	Make   func() error
+	// Replaced reports whether other code, such as the probe of a regional store, has switched the directory since the last Follow.
+	// The next Follow then reports a change. It may be nil.
+	Replaced func() bool
 	// NoBucket reports whether an error means that the bucket does not exist.
 	NoBucket func(error) bool
 	// Heard is called with the result of each request to the store. Refused returns the error for clients while the store

@@ -66,7 +66,9 @@ func (w *Watch) AdmitWrite(ctx context.Context) error {
 
 // checkNotSwitched returns an error if the store uses another directory than the checked one. That may be an empty mount point.
 func (w *Watch) checkNotSwitched() error {
-	if w.switches.Load() == w.checkedSwitches.Load() && w.Problem() == "" {
+	store := w.store.Load()
+	replaced := store.Replaced != nil && store.Replaced()
+	if !replaced && w.switches.Load() == w.checkedSwitches.Load() && w.Problem() == "" {
 		return nil
 	}
 	return meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_STORE, "the layer directory was replaced, and is being checked")

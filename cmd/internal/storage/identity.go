@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
@@ -152,9 +153,14 @@ func (s *Store) ownerStore() owner.Store {
 	}
 	if s.directory != nil {
 		adapter.Make = s.directory.Make
+		var reported atomic.Uint64
+		reported.Store(s.directory.Replacements())
+		adapter.Replaced = func() bool { return s.directory.Replacements() != reported.Load() }
 		adapter.Follow = func() (changed, missing bool, err error) {
 			changed, err = s.directory.Follow()
-			return changed, errors.Is(err, fs.ErrMissing), err
+			replacements := s.directory.Replacements()
+			previous := reported.Swap(replacements)
+			return changed || previous != replacements, errors.Is(err, fs.ErrMissing), err
 		}
 	}
 	return adapter
