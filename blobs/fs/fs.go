@@ -83,7 +83,8 @@ type Store struct {
 	// root is the directory that path named when it was last resolved; see Follow.
 	root atomic.Pointer[os.Root]
 	// missing is the value of root while the directory does not exist.
-	missing      *os.Root
+	missing *os.Root
+	// replacements counts the switches away from an open directory.
 	replacements atomic.Uint64
 	// awaitsMount is true until a directory with Config.MayHang has responded once.
 	awaitsMount atomic.Bool

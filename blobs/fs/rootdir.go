@@ -48,10 +48,14 @@ func (s *Store) Follow() (changed bool, err error) {
 		if next == previous {
 			return false, err
 		}
-		_, nextErr := next.Stat(".")
+		nextIsAccessible := isAccessible(next)
 		if s.root.CompareAndSwap(previous, next) {
-			wasAccessible := s.closeReplaced(previous)
-			return wasAccessible || nextErr == nil, err
+			changed = nextIsAccessible || isAccessible(previous)
+			if changed && previous != s.missing {
+				s.replacements.Add(1)
+			}
+			s.closeReplaced(previous)
+			return changed, err
 		}
 		_ = next.Close() // no other call uses it, or it is s.missing and already closed
 	}
@@ -73,20 +77,20 @@ func (s *Store) resolve(current *os.Root) (*os.Root, error) {
 	return root, translateError(err)
 }
 
-// closeReplaced closes a directory that is no longer in use.
-func (s *Store) closeReplaced(previous *os.Root) (wasAccessible bool) {
-	if previous != s.missing {
-		s.replacements.Add(1)
-	}
-	_, err := previous.Stat(".")
+func isAccessible(dir *os.Root) bool {
+	_, err := dir.Stat(".")
+	return err == nil
+}
+
+// closeReplaced closes a directory that is no longer in use, and forgets which of its entries are durable.
+func (s *Store) closeReplaced(previous *os.Root) {
 	_ = previous.Close() // a directory handle has nothing to flush
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	clear(s.synced)
-	return err == nil
 }
 
-// Replacements returns how often Follow has left an open directory. Follow itself reports a change to only one of its callers.
+// Replacements returns how often Follow has replaced an open directory. Follow itself reports a change to only one of its callers.
 func (s *Store) Replacements() uint64 { return s.replacements.Load() }
 
 // Make creates the store's directory and its subdirectory for small objects if they do not exist.

@@ -69,7 +69,7 @@ type Store struct {
 	// for a bucket.
 	Follow func() (changed, missing bool, err error)
 	Make   func() error
-	// Replaced reports whether other code, such as the probe of a regional store, has switched the directory since the last Follow.
+	// Replaced reports whether other code, such as the probe of a regional store, has replaced an open directory since the last Follow.
 	// The next Follow then reports a change. It may be nil.
 	Replaced func() bool
 	// NoBucket reports whether an error means that the bucket does not exist.
@@ -262,6 +262,9 @@ func (w *Watch) Look(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	if w.Problem() != "" { // The problem blocks requests until the check succeeds, and they must not fail after that.
+		w.checkedSwitches.Store(local.switches)
+	}
 	if err := w.check(ctx, ours, local); err != nil {
 		return err
 	}
@@ -402,7 +405,7 @@ func (w *Watch) observe(ctx context.Context, keys []string) (Sight, error) {
 	sight := Sight{store: store.Place, switches: w.switches.Load()}
 	if store.Follow != nil {
 		changed, missing, err := store.Follow()
-		if changed && w.Problem() == "" {
+		if changed {
 			w.switches.Add(1)
 		}
 		sight.switches = w.switches.Load()

@@ -67,6 +67,29 @@ func TestAReplacedDirectoryAdmitsNothingUntilItIsChecked(t *testing.T) {
 	}
 }
 
+func TestADirectoryThatIsReplacedWhileAProblemEndsIsChecked(t *testing.T) {
+	objects, replaced := newWeakStore(false, false), false
+	mustBootstrap(t, objects.open(newLocation("here")), "one")
+	store := Store{Objects: objects, Heard: func(error) {}, NoBucket: func(error) bool { return false }}
+	store.Follow = func() (changed, missing bool, err error) { return replaced, false, nil }
+	var w *Watch
+	w = NewWatch(store, Cluster{
+		Ours: func() ([]string, error) { return []string{"one"}, nil },
+		Layers: func(ctx context.Context) ([]Layer, error) {
+			replaced = true
+			_, err := w.observe(ctx, nil) // as for another member's request
+			return nil, err
+		},
+	}, slog.New(slog.DiscardHandler))
+	w.setResult(checkResult{problem: "the directory is missing"})
+	if err := w.Look(t.Context()); err != nil || w.Problem() != "" {
+		t.Fatalf("the check returned %v, with the problem %q", err, w.Problem())
+	}
+	if w.Admit(t.Context()) == nil {
+		t.Error("a push was admitted into the unchecked directory")
+	}
+}
+
 func TestAStoreThatCannotBeListedAcceptsOnlyReads(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		objects, listErr := newWeakStore(false, false), errors.New("slow down")
