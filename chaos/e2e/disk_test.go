@@ -74,7 +74,7 @@ func startPushers(d *harness.Cluster, repo string, clients int) (stop func() int
 }
 
 // TestFullDiskAffectsOnlyItsNode verifies that a full disk affects only its own node, and that the node
-// recovers when space is freed. It fills a real 192 MiB file system gradually, across a restart, and all at once. It
+// recovers when space is freed. It fills a real 224 MiB file system gradually, across a restart, and all at once. It
 // requires permission to mount.
 func TestFullDiskAffectsOnlyItsNode(t *testing.T) {
 	t.Parallel()
@@ -84,10 +84,10 @@ func TestFullDiskAffectsOnlyItsNode(t *testing.T) {
 	}
 	var small string
 	d := harness.NewCluster(t, harness.NewBucket(t), harness.Options{
-		ClusterYAML: []string{"disk: {minfree: 32MiB, ballast: 16MiB}"}, MaxNodes: 3,
+		ClusterYAML: []string{"disk: {minfree: 64MiB, ballast: 16MiB}"}, MaxNodes: 3,
 		BeforeStart: func(d *harness.Cluster) {
 			small = filepath.Join(d.DataDir, d.Nodes[0].Name)
-			harness.MountSmallDisk(t, small, 192)
+			harness.MountSmallDisk(t, small, 224)
 		},
 	})
 	victim := d.Nodes[0]
@@ -100,7 +100,8 @@ func TestFullDiskAffectsOnlyItsNode(t *testing.T) {
 	stop := startPushers(d, "chaos/disk", 4)
 	leader := d.Leader(10 * time.Second)
 	t.Logf("the node with the small disk is the leader: %v", leader == victim)
-	harness.MustFillDisk(t, small, 20*harness.MiB)
+	// The level is Low from 16 to 64 MiB. The node itself allocates and frees about 9 MiB at a time, for Pebble's logs.
+	harness.MustFillDisk(t, small, 40*harness.MiB)
 	waitNotReady(victim, 20*time.Second, "disk full: "+small+" has ")
 	harness.Eventually(t, 20*time.Second, "another node to lead", func() error {
 		if leads, err := victim.Metric("pontoon_raft_leader"); err != nil || leads != 0 {

@@ -44,7 +44,17 @@ func MountSmallDisk(t testing.TB, path string, mebibytes int) {
 }
 
 // FillDisk allocates a file that leaves the given number of bytes free on the directory's file system.
-func FillDisk(dir string, leave int64) error {
+func FillDisk(dir string, leave int64) (err error) {
+	const attempts = 5 // A running node may allocate space after the measurement.
+	for range attempts {
+		if err = growFiller(dir, leave); !errors.Is(err, syscall.ENOSPC) {
+			break
+		}
+	}
+	return err
+}
+
+func growFiller(dir string, leave int64) error {
 	var s syscall.Statfs_t
 	if err := syscall.Statfs(dir, &s); err != nil {
 		return fmt.Errorf("free space of %s: %w", dir, err)
