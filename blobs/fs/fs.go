@@ -80,12 +80,10 @@ func (c Config) Validate() error {
 type Store struct {
 	path string
 	perm os.FileMode
-	// root is the directory that path named when it was last resolved; see Follow.
-	root atomic.Pointer[os.Root]
-	// missing is the value of root while the directory does not exist.
+	// current is the directory that path named when it was last resolved; see Follow.
+	current atomic.Pointer[directory]
+	// missing is the root of current while the directory does not exist.
 	missing *os.Root
-	// replacements counts the switches away from an open directory.
-	replacements atomic.Uint64
 	// awaitsMount is true until a directory with Config.MayHang has responded once.
 	awaitsMount atomic.Bool
 
@@ -107,7 +105,7 @@ func Open(_ context.Context, c Config) (*Store, error) {
 		return nil, fmt.Errorf("open directory store %s: %w", c.Root, err)
 	}
 	s := &Store{path: c.Root, perm: c.Perm, missing: missing, synced: map[string]bool{}}
-	s.root.Store(missing)
+	s.current.Store(&directory{root: missing})
 	if !c.Existing {
 		return s, s.Make()
 	}

@@ -12,8 +12,18 @@ import (
 // ErrMissing means that the store's directory does not exist, perhaps because its file system is not mounted.
 var ErrMissing = errors.New("the directory does not exist")
 
+// directory is a root with its generation. They change together, so that no caller can use a new root with an old generation.
+type directory struct {
+	root       *os.Root
+	generation uint64
+}
+
 // dir returns the directory that is currently in use; see Follow.
-func (s *Store) dir() *os.Root { return s.root.Load() }
+func (s *Store) dir() *os.Root { return s.current.Load().root }
+
+// Generation returns a number that grows whenever the directory in use appears, disappears or is replaced. Follow reports such
+// a change to only one of its callers.
+func (s *Store) Generation() uint64 { return s.current.Load().generation }
 
 // closedRoot returns a placeholder for a missing directory. All its operations fail with os.ErrClosed.
 func closedRoot() (*os.Root, error) {
@@ -37,27 +47,28 @@ func (s *Store) Follow() (changed bool, err error) {
 	}
 	// Retry if a concurrent call switched first. Replacing that call's directory would close a handle that is in use.
 	for {
-		previous := s.dir()
-		next, err := s.resolve(previous)
+		previous := s.current.Load()
+		root, err := s.resolve(previous.root)
 		if err != nil {
 			return false, err
 		}
-		if next == s.missing {
+		if root == s.missing {
 			err = fmt.Errorf("%s: %w", s.path, ErrMissing)
 		}
-		if next == previous {
+		if root == previous.root {
 			return false, err
 		}
-		nextIsAccessible := isAccessible(next)
-		if s.root.CompareAndSwap(previous, next) {
-			changed = nextIsAccessible || isAccessible(previous)
-			if changed && previous != s.missing {
-				s.replacements.Add(1)
-			}
-			s.closeReplaced(previous)
+		// An inaccessible directory is opened again by every call, which is not a change.
+		changed = isAccessible(root) || isAccessible(previous.root)
+		next := &directory{root: root, generation: previous.generation}
+		if changed || root == s.missing {
+			next.generation++
+		}
+		if s.current.CompareAndSwap(previous, next) {
+			s.closeReplaced(previous.root)
 			return changed, err
 		}
-		_ = next.Close() // no other call uses it, or it is s.missing and already closed
+		_ = root.Close() // no other call uses it, or it is s.missing and already closed
 	}
 }
 
@@ -74,6 +85,9 @@ func (s *Store) resolve(current *os.Root) (*os.Root, error) {
 		return current, nil
 	}
 	root, err := os.OpenRoot(s.path)
+	if errors.Is(err, iofs.ErrNotExist) { // removed since os.Stat
+		return s.missing, nil
+	}
 	return root, translateError(err)
 }
 
@@ -89,9 +103,6 @@ func (s *Store) closeReplaced(previous *os.Root) {
 	defer s.mu.Unlock()
 	clear(s.synced)
 }
-
-// Replacements returns how often Follow has replaced an open directory. Follow itself reports a change to only one of its callers.
-func (s *Store) Replacements() uint64 { return s.replacements.Load() }
 
 // Make creates the store's directory and its subdirectory for small objects if they do not exist.
 func (s *Store) Make() error {

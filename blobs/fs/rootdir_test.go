@@ -4,6 +4,7 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"runtime"
 	"strconv"
 	"sync/atomic"
 	"testing"
@@ -106,6 +107,51 @@ func TestConcurrentFollowKeepsANewDirectoryOpen(t *testing.T) {
 		if err := errors.Join(makeErr, probeErr, statErr, s.Close()); err != nil {
 			t.Fatalf("round %d: %v", round, err)
 		}
+	}
+}
+
+func TestANewDirectoryIsNeverUsedWithTheOldGeneration(t *testing.T) {
+	dir := filepath.Join(t.TempDir(), "mount")
+	s := open(t, dir)
+	for round := range 200 {
+		old, want := s.dir(), s.Generation()+1
+		if err := errors.Join(os.Rename(dir, dir+strconv.Itoa(round)), os.Mkdir(dir, 0o700)); err != nil {
+			t.Fatal(err)
+		}
+		var probes errgroup.Group
+		var ended atomic.Bool
+		for range 2 {
+			probes.Go(func() error {
+				defer ended.Store(true)
+				_, err := s.Follow()
+				return err
+			})
+		}
+		for s.dir() == old && !ended.Load() {
+			runtime.Gosched()
+		}
+		during := s.Generation()
+		if err := probes.Wait(); err != nil {
+			t.Fatal(err)
+		}
+		if after := s.Generation(); during != want || after != want {
+			t.Fatalf("the generation was %d when the directory changed, and then %d, want %d", during, after, want)
+		}
+	}
+}
+
+func TestTheGenerationGrowsWhenAStaleDirectoryDisappearsAndReturns(t *testing.T) {
+	dir := filepath.Join(t.TempDir(), "mount")
+	s := open(t, dir)
+	first := s.Generation()
+	if err := errors.Join(s.dir().Close(), os.RemoveAll(dir)); err != nil { // A closed handle fails like that of a stale mount.
+		t.Fatal(err)
+	}
+	if _, err := s.Follow(); !errors.Is(err, ErrMissing) || s.Generation() != first+1 {
+		t.Errorf("without the directory: generation %d after %d, error %v", s.Generation(), first, err)
+	}
+	if err := s.Make(); err != nil || s.Generation() != first+2 {
+		t.Errorf("with a new directory: generation %d after %d, error %v", s.Generation(), first, err)
 	}
 }
 

@@ -1,12 +1,9 @@
 package owner
 
 import (
-	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"log/slog"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -27,7 +24,7 @@ import (
 //
 // If the store does not respond, the previous result remains in effect.
 type Watch struct {
-	store   atomic.Pointer[Store]
+	store   atomic.Pointer[watchedStore]
 	cluster Cluster
 	log     *slog.Logger
 	// lastResult is the result of the last check, or nil until the store has responded once.
@@ -40,8 +37,6 @@ type Watch struct {
 	needsLeader atomic.Bool
 	rollback    rollbackCheck
 	reach       reachability
-	// switches counts how often the store's path has named another directory, and checkedSwitches is that count for lastResult.
-	switches, checkedSwitches atomic.Uint64
 
 	// mu is held during a check and guards the fields below.
 	mu sync.Mutex
@@ -69,9 +64,9 @@ type Store struct {
 	// for a bucket.
 	Follow func() (changed, missing bool, err error)
 	Make   func() error
-	// Replaced reports whether other code, such as the probe of a regional store, has replaced an open directory since the last Follow.
-	// The next Follow then reports a change. It may be nil.
-	Replaced func() bool
+	// Generation returns a number that grows when the directory in use changes, even without a call of Follow. Requests are then
+	// rejected until the new directory has been checked. It may be nil.
+	Generation func() uint64
 	// NoBucket reports whether an error means that the bucket does not exist.
 	NoBucket func(error) bool
 	// Heard is called with the result of each request to the store. Refused returns the error for clients while the store
@@ -82,6 +77,20 @@ type Store struct {
 	// succeeded since. Both may be nil.
 	TryWrite func(context.Context) error
 	WriteErr func() error
+}
+
+// watchedStore is a Store with the directory that it used when the Watch received it.
+type watchedStore struct {
+	Store
+	initial directoryID
+}
+
+// directory identifies the directory that is now in use.
+func (s *watchedStore) directory() directoryID {
+	if s.Generation == nil {
+		return directoryID{store: s}
+	}
+	return directoryID{store: s, generation: s.Generation()}
 }
 
 // Cluster gives a Watch access to this node's cluster.
@@ -161,8 +170,12 @@ func NewWatch(store Store, cluster Cluster, log *slog.Logger) *Watch {
 	return w
 }
 
-// SetStore replaces the store that later checks examine.
-func (w *Watch) SetStore(store Store) { w.store.Store(&store) }
+// SetStore replaces the store that later checks examine. The previous result remains in effect until the next check.
+func (w *Watch) SetStore(store Store) {
+	watched := &watchedStore{Store: store}
+	watched.initial = watched.directory()
+	w.store.Store(watched)
+}
 
 // Run checks the store periodically until ctx is canceled.
 func (w *Watch) Run(ctx context.Context) error {
@@ -238,254 +251,6 @@ func (w *Watch) Looked() <-chan struct{} { return w.firstDone }
 func (w *Watch) Right() error {
 	if problem := w.Problem(); problem != "" {
 		return errors.New(problem)
-	}
-	return nil
-}
-
-// Look checks the store once. An error means that the check was inconclusive, and the previous result remains in effect.
-func (w *Watch) Look(ctx context.Context) error {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if w.began.IsZero() {
-		w.began = time.Now()
-	}
-	ours, err := w.cluster.Ours()
-	if err != nil {
-		return err
-	}
-	if w.store.Load().Objects == nil {
-		w.setResult(checkResult{}) // The store cannot hold a marker.
-		return nil
-	}
-	local, err := w.observe(ctx, nil)
-	w.reach.failed.Store(err != nil)
-	if err != nil {
-		return err
-	}
-	if w.Problem() != "" { // The problem blocks requests until the check succeeds, and they must not fail after that.
-		w.checkedSwitches.Store(local.switches)
-	}
-	if err := w.check(ctx, ours, local); err != nil {
-		return err
-	}
-	w.checkedSwitches.Store(local.switches)
-	return w.Verified()
-}
-
-// check records the result for an observation of the marker.
-func (w *Watch) check(ctx context.Context, ours []string, local Sight) error {
-	layers, err := w.cluster.Layers(ctx)
-	if err != nil {
-		return fmt.Errorf("%w: %w", errReadLayers, err)
-	}
-	marked := slices.Contains(ours, local.owner)
-	if decided, problem := w.checkRole(ctx, marked); decided {
-		w.setResult(checkResult{problem: problem})
-		return nil
-	}
-	var result checkResult
-	if marked {
-		result, err = w.checkMarked(ctx, local, layers)
-		if err != nil {
-			return err
-		}
-		if result.problem != "" {
-			w.setResult(result)
-			return nil
-		}
-	}
-	if marked && (len(layers) == 0 || layers[0].key == w.lastFoundKey) {
-		w.setResult(result)
-		return nil
-	}
-	if marked {
-		layers = layers[:1] // The newest layer distinguishes the store from an older copy of it.
-	}
-	keys := make([]string, len(layers))
-	for i, l := range layers {
-		keys[i] = l.key
-	}
-	if local.missing {
-		local.sizes = allMissing(keys)
-	} else if local.sizes, err = w.sizes(ctx, keys); err != nil {
-		return err
-	}
-	if marked && local.sizes[0] == layers[0].size {
-		w.lastFoundKey = layers[0].key
-		w.setResult(result)
-		return nil
-	}
-	return w.compareWithPeers(ctx, ours, local, layers, keys, result.unverified)
-}
-
-// checkRole reports whether the store's role in the metadata decides the check, and with which problem.
-func (w *Watch) checkRole(ctx context.Context, marked bool) (decided bool, problem string) {
-	if !marked && w.cluster.Moved != nil {
-		problem = w.cluster.Moved()
-	}
-	if problem != "" || w.cluster.Regional == nil {
-		return problem != "", problem
-	}
-	return w.cluster.Regional(ctx, marked)
-}
-
-func (w *Watch) isOutdated(ctx context.Context) bool {
-	return w.cluster.Outdated != nil && w.cluster.Outdated(ctx)
-}
-
-const newStoreAdvice = " If the old store is permanently lost and this store replaces it, run: pontoon gc take-ownership --new-store"
-
-// compareWithPeers asks the other members about the marker and layers that this node lacks, and records the result.
-func (w *Watch) compareWithPeers(ctx context.Context, ours []string, local Sight, layers []Layer, keys []string, unverified error) error {
-	var others []Sight
-	if w.cluster.Others != nil {
-		others = w.cluster.Others(ctx, keys)
-	}
-	result := evaluateStore(ours, local, others, layers)
-	if w.cluster.Misplaced != nil && !slices.Contains(ours, local.owner) {
-		if mayReplace, err := w.cluster.Misplaced(ctx); err != nil {
-			result = checkResult{problem: err.Error(), alone: mayReplace && (result.alone || result.problem == "")}
-			if result.alone && !w.isOutdated(ctx) {
-				result.problem += "." + newStoreAdvice
-			}
-			w.setResult(result)
-			return nil
-		}
-	}
-	switch {
-	case result.silent && time.Since(w.began) < peerGracePeriod:
-		return errors.New("waiting for the other members to report whether they see the ownership marker")
-	case result.alone:
-		if err := w.cluster.Markable(ctx); errors.Is(err, ErrNotOwner) {
-			result = checkResult{} // The store never had a marker.
-		} else if err != nil && ctx.Err() != nil {
-			return err
-		}
-	}
-	if result.problem == "" && local.missing && w.store.Load().Make == nil {
-		result.problem = "there is no bucket at " + w.store.Load().Place
-	}
-	if result.problem != "" {
-		result.problem += ": " + w.store.Load().Ask
-		if local.owner == "" {
-			result.problem += w.cluster.RegionAdvice
-		}
-	}
-	if result.alone && local.owner == "" && !w.isOutdated(ctx) { // Never suggest taking over another cluster's store.
-		result.problem += newStoreAdvice
-	}
-	if makeDir := w.store.Load().Make; result.problem == "" && local.missing && makeDir != nil {
-		w.log.Warn("the layer directory was missing and had held no layers: creating it again", "store", w.store.Load().Place)
-		if err := makeDir(); err != nil {
-			return err
-		}
-	}
-	result.unverified = unverified
-	w.setResult(result)
-	return nil
-}
-
-// setResult records the result of a check and logs any change.
-func (w *Watch) setResult(result checkResult) {
-	before := w.lastResult.Swap(&result)
-	if before == nil {
-		close(w.firstResult)
-	}
-	switch {
-	case result.problem != "" && (before == nil || before.problem != result.problem):
-		w.log.Error("this node does not read or write layers in its store: " + result.problem)
-	case result.problem == "" && before != nil && before.problem != "":
-		w.log.Info("the store holds the cluster's layers: this node serves layers again")
-	}
-}
-
-// observe reads the marker and the sizes of keys from this node's store. An error means that the store does not respond.
-func (w *Watch) observe(ctx context.Context, keys []string) (Sight, error) {
-	store := w.store.Load()
-	sight := Sight{store: store.Place, switches: w.switches.Load()}
-	if store.Follow != nil {
-		changed, missing, err := store.Follow()
-		if changed {
-			w.switches.Add(1)
-		}
-		sight.switches = w.switches.Load()
-		switch {
-		case missing:
-			sight.missing = true
-			sight.sizes = allMissing(keys)
-			return sight, nil
-		case err != nil:
-			store.Heard(err)
-			return sight, err
-		case changed:
-			w.log.Warn("the store's path now refers to a different directory", "store", store.Place)
-		}
-	}
-	owner, _, err := MarkIn(store.Objects, w.log).Owner(ctx)
-	store.Heard(err) // This detects rejected requests even when no client is pulling.
-	if known := w.lastResult.Load(); store.NoBucket(err) && (known == nil || known.problem != "") {
-		// A bucket that is known to be right does not count as missing here: it was deleted, which affects all nodes.
-		sight.missing = true
-		sight.sizes = allMissing(keys)
-		return sight, nil
-	}
-	if err != nil && !errors.Is(err, blobs.ErrCorrupt) { // A corrupt marker has no owner.
-		return sight, err
-	}
-	sight.owner = w.currentOwner(ctx, store, owner)
-	sight.sizes, err = w.sizes(ctx, keys)
-	return sight, err
-}
-
-// currentOwner returns the owner of a store whose marker or pointer names the cluster named. A pointer may keep the name of the
-// first owner, so it is followed if that is another cluster. Otherwise the watch does not depend on a marker location.
-func (w *Watch) currentOwner(ctx context.Context, store *Store, named string) string {
-	if ours, err := w.cluster.Ours(); err != nil || named == "" || slices.Contains(ours, named) || store.Markers == nil {
-		return named
-	}
-	ctx, cancel := context.WithTimeout(ctx, followTimeout)
-	defer cancel()
-	current, _, _ := MarkIn(store.Markers, w.log).Owner(ctx) // Without it, the layers decide.
-	return cmp.Or(current, named)
-}
-
-// allMissing returns a size of -1 for each key.
-func allMissing(keys []string) []int64 { return slices.Repeat([]int64{-1}, len(keys)) }
-
-// sizes returns the size of each object, or -1 if it does not exist.
-func (w *Watch) sizes(ctx context.Context, keys []string) ([]int64, error) {
-	sizes := make([]int64, 0, len(keys))
-	for _, key := range keys {
-		size, err := w.store.Load().Blobs.Stat(ctx, key)
-		if errors.Is(err, blobs.ErrNotFound) {
-			size, err = -1, nil
-		}
-		if err != nil {
-			return nil, err
-		}
-		sizes = append(sizes, size)
-	}
-	return sizes, nil
-}
-
-// Elsewhere returns an error if this node lacks an object that another node has with at least that size. Such an object must
-// not be marked lost (BLOB-7).
-func (w *Watch) Elsewhere(ctx context.Context, key string, size int64) error {
-	if err := w.Verified(); err != nil {
-		return err
-	}
-	local, err := w.sizes(ctx, []string{key})
-	if err != nil {
-		return err
-	}
-	if local[0] == size || w.cluster.Others == nil {
-		return nil
-	}
-	for _, o := range w.cluster.Others(ctx, []string{key}) {
-		if len(o.sizes) == 1 && o.sizes[0] >= size && o.sizes[0] != local[0] {
-			return fmt.Errorf("node %s finds it in %s, but this node uses %s: %s",
-				o.Node, o.store, w.store.Load().Place, w.store.Load().Ask)
-		}
 	}
 	return nil
 }

@@ -48,7 +48,7 @@ func (w *Watch) Admit(ctx context.Context) error {
 		}
 	}
 	if known.problem == "" {
-		return w.checkNotSwitched()
+		return w.checkNotReplaced(known.directory)
 	}
 	return meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_STORE,
 		"this node's store does not hold the cluster's layers: %s Try another node, or run `pontoon status` on this node for details",
@@ -64,11 +64,13 @@ func (w *Watch) AdmitWrite(ctx context.Context) error {
 		"this node cannot list its store to check that it is not a copy: try another node, or run `pontoon status` for details")
 }
 
-// checkNotSwitched returns an error if the store uses another directory than the checked one. That may be an empty mount point.
-func (w *Watch) checkNotSwitched() error {
+// checkNotReplaced returns an error if the store uses another directory than the checked one. That may be an empty mount point.
+func (w *Watch) checkNotReplaced(checked directoryID) error {
 	store := w.store.Load()
-	replaced := store.Replaced != nil && store.Replaced()
-	if !replaced && w.switches.Load() == w.checkedSwitches.Load() && w.Problem() == "" {
+	if checked.store != store { // Requests continue when the stores swap roles.
+		checked = store.initial
+	}
+	if store.directory() == checked {
 		return nil
 	}
 	return meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_STORE, "the layer directory was replaced, and is being checked")

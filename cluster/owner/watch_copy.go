@@ -54,7 +54,8 @@ func (w *Watch) checkMarked(ctx context.Context, local Sight, layers []Layer) (c
 // checkMount returns a problem if the other members have another directory at the store's path. It asks them after a start, a change
 // of the directory or a problem, until one of them has responded.
 func (w *Watch) checkMount(ctx context.Context, local Sight) (problem string) {
-	unchanged := w.mountChecked && w.Problem() == "" && local.switches == w.checkedSwitches.Load()
+	known := w.lastResult.Load()
+	unchanged := w.mountChecked && known != nil && known.problem == "" && known.directory == local.directory
 	if unchanged || w.store.Load().Follow == nil {
 		return ""
 	}

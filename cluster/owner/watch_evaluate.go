@@ -15,8 +15,8 @@ type Sight struct {
 	Silent bool
 	// missing is true if the store's directory or bucket does not exist.
 	missing bool
-	// switches is Watch.switches for the observed directory.
-	switches uint64
+	// directory is the observed directory. It is set only for this node.
+	directory directoryID
 	// store is the location of the store, for messages.
 	store string
 	// owner is the cluster that the marker names, or empty if there is no marker.
@@ -38,6 +38,14 @@ type checkResult struct {
 	silent bool
 	// unverified is the error that has prevented the check for a copy. The store may then be read, but not written.
 	unverified error
+	// directory is the directory that was checked.
+	directory directoryID
+}
+
+// directoryID identifies one of the directories that a store has used. All observations of a bucket have the same ID.
+type directoryID struct {
+	store      *watchedStore
+	generation uint64
 }
 
 // evaluateStore decides whether this node has the right store. The first matching rule applies:

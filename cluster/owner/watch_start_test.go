@@ -45,22 +45,81 @@ func TestASlowFirstElectionFailsNoRequest(t *testing.T) {
 	})
 }
 
-func TestAReplacedDirectoryAdmitsNothingUntilItIsChecked(t *testing.T) {
-	objects, replaced := newWeakStore(false, false), false
+// markedDirectory returns a store of the cluster "one". A test replaces its directory by raising generation.
+func markedDirectory(t *testing.T, generation *uint64) Store {
+	objects := newWeakStore(false, false)
 	mustBootstrap(t, objects.open(newLocation("here")), "one")
-	store := Store{Objects: objects, Heard: func(error) {}, NoBucket: func(error) bool { return false }}
-	store.Follow = func() (changed, missing bool, err error) { return replaced, false, nil }
+	return Store{
+		Objects: objects, Heard: func(error) {}, NoBucket: func(error) bool { return false },
+		Follow:     func() (changed, missing bool, err error) { return false, false, nil },
+		Generation: func() uint64 { return *generation },
+	}
+}
+
+func TestRequestsContinueAfterASwapUnlessTheDirectoryIsReplaced(t *testing.T) {
+	first, second := uint64(1), uint64(5)
+	w := NewWatch(markedDirectory(t, &first), Cluster{
+		Ours:   func() ([]string, error) { return []string{"one"}, nil },
+		Layers: func(context.Context) ([]Layer, error) { return nil, nil },
+	}, slog.New(slog.DiscardHandler))
+	if err := w.Look(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	w.SetStore(markedDirectory(t, &second))
+	first++
+	if err := w.Admit(t.Context()); err != nil {
+		t.Errorf("after the swap: %v", err)
+	}
+	second++
+	if w.Admit(t.Context()) == nil {
+		t.Error("a request was admitted into the unchecked directory")
+	}
+	if err := errors.Join(w.Look(t.Context()), w.Admit(t.Context())); err != nil {
+		t.Errorf("after the check: %v", err)
+	}
+}
+
+func TestADirectoryThatAppearsInPlaceOfAMissingOneIsChecked(t *testing.T) {
+	for cluster, isAdmitted := range map[string]bool{"one": true, "another": false} {
+		var generation uint64
+		store := markedDirectory(t, &generation)
+		store.Follow = func() (changed, missing bool, err error) { return false, generation == 0, nil }
+		store.Make = func() error { // It finds the directory of the cluster "one".
+			generation++
+			return nil
+		}
+		w := NewWatch(store, Cluster{
+			Ours:   func() ([]string, error) { return []string{cluster}, nil },
+			Layers: func(context.Context) ([]Layer, error) { return nil, nil },
+			Others: func(context.Context, []string) []Sight {
+				if generation == 0 {
+					return nil
+				}
+				return []Sight{{owner: cluster}}
+			},
+		}, slog.New(slog.DiscardHandler))
+		if err := w.Look(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		if err := w.Admit(t.Context()); (err == nil) != isAdmitted {
+			t.Errorf("cluster %s: got %v", cluster, err)
+		}
+	}
+}
+
+func TestAReplacedDirectoryAdmitsNothingUntilItIsChecked(t *testing.T) {
+	var generation uint64
 	var w *Watch
-	w = NewWatch(store, Cluster{
+	w = NewWatch(markedDirectory(t, &generation), Cluster{
 		Ours: func() ([]string, error) { return []string{"one"}, nil },
 		Layers: func(ctx context.Context) ([]Layer, error) {
-			if replaced && w.Admit(ctx) == nil {
+			if generation > 0 && w.Admit(ctx) == nil {
 				t.Error("a push was admitted during the check")
 			}
 			return nil, nil
 		},
 	}, slog.New(slog.DiscardHandler))
-	for _, replaced = range []bool{false, true} {
+	for generation = range uint64(2) {
 		if err := errors.Join(w.Look(t.Context()), w.Admit(t.Context())); err != nil {
 			t.Errorf("after the check: %v", err)
 		}
@@ -68,17 +127,12 @@ func TestAReplacedDirectoryAdmitsNothingUntilItIsChecked(t *testing.T) {
 }
 
 func TestADirectoryThatIsReplacedWhileAProblemEndsIsChecked(t *testing.T) {
-	objects, replaced := newWeakStore(false, false), false
-	mustBootstrap(t, objects.open(newLocation("here")), "one")
-	store := Store{Objects: objects, Heard: func(error) {}, NoBucket: func(error) bool { return false }}
-	store.Follow = func() (changed, missing bool, err error) { return replaced, false, nil }
-	var w *Watch
-	w = NewWatch(store, Cluster{
+	var generation uint64
+	w := NewWatch(markedDirectory(t, &generation), Cluster{
 		Ours: func() ([]string, error) { return []string{"one"}, nil },
-		Layers: func(ctx context.Context) ([]Layer, error) {
-			replaced = true
-			_, err := w.observe(ctx, nil) // as for another member's request
-			return nil, err
+		Layers: func(context.Context) ([]Layer, error) {
+			generation++
+			return nil, nil
 		},
 	}, slog.New(slog.DiscardHandler))
 	w.setResult(checkResult{problem: "the directory is missing"})
@@ -121,7 +175,12 @@ func TestACopyAtThePathOfASharedDirectoryIsRejected(t *testing.T) {
 	mustBootstrap(t, objects.open(newLocation("here")), "one")
 	store := Store{Blobs: layers, Keys: layers, Objects: objects, Heard: func(error) {}, NoBucket: func(error) bool { return false }}
 	store.Place = "dir"
-	store.Follow = func() (changed, missing bool, err error) { return true, false, nil }
+	var generation uint64
+	store.Follow = func() (changed, missing bool, err error) {
+		generation++
+		return true, false, nil
+	}
+	store.Generation = func() uint64 { return generation }
 	var others []Sight
 	w := NewWatch(store, Cluster{
 		Ours:    func() ([]string, error) { return []string{"one"}, nil },

@@ -8,7 +8,6 @@ import (
 	"path/filepath"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
@@ -153,14 +152,10 @@ func (s *Store) ownerStore() owner.Store {
 	}
 	if s.directory != nil {
 		adapter.Make = s.directory.Make
-		var reported atomic.Uint64
-		reported.Store(s.directory.Replacements())
-		adapter.Replaced = func() bool { return s.directory.Replacements() != reported.Load() }
+		adapter.Generation = s.directory.Generation
 		adapter.Follow = func() (changed, missing bool, err error) {
 			changed, err = s.directory.Follow()
-			replacements := s.directory.Replacements()
-			previous := reported.Swap(replacements)
-			return changed || previous != replacements, errors.Is(err, fs.ErrMissing), err
+			return changed, errors.Is(err, fs.ErrMissing), err
 		}
 	}
 	return adapter
