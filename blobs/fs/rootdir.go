@@ -14,7 +14,9 @@ var ErrMissing = errors.New("the directory does not exist")
 
 // directory is a root with its generation. They change together, so that no caller can use a new root with an old generation.
 type directory struct {
-	root       *os.Root
+	root *os.Root
+	// info identifies the directory even if root is inaccessible. It is nil for a missing directory.
+	info       os.FileInfo
 	generation uint64
 }
 
@@ -48,7 +50,7 @@ func (s *Store) Follow() (changed bool, err error) {
 	// Retry if a concurrent call switched first. Replacing that call's directory would close a handle that is in use.
 	for {
 		previous := s.current.Load()
-		root, err := s.resolve(previous.root)
+		root, info, err := s.resolve(previous)
 		if err != nil {
 			return false, err
 		}
@@ -58,37 +60,41 @@ func (s *Store) Follow() (changed bool, err error) {
 		if root == previous.root {
 			return false, err
 		}
-		// An inaccessible directory is opened again by every call, which is not a change.
-		changed = isAccessible(root) || isAccessible(previous.root)
-		next := &directory{root: root, generation: previous.generation}
-		if changed || root == s.missing {
-			next.generation++
-		}
+		next := &directory{root: root, info: info, generation: previous.generation + 1}
 		if s.current.CompareAndSwap(previous, next) {
 			s.closeReplaced(previous.root)
-			return changed, err
+			return true, err
 		}
 		_ = root.Close() // no other call uses it, or it is s.missing and already closed
 	}
 }
 
-// resolve returns the directory that the store's path names: current, a newly opened directory, or s.missing.
-func (s *Store) resolve(current *os.Root) (*os.Root, error) {
+// resolve returns the directory that the store's path names: current's root, a newly opened directory, or s.missing.
+func (s *Store) resolve(current *directory) (*os.Root, os.FileInfo, error) {
 	pathInfo, err := os.Stat(s.path)
 	if errors.Is(err, iofs.ErrNotExist) {
-		return s.missing, nil
+		return s.missing, nil, nil
 	}
 	if err != nil {
-		return nil, translateError(err)
+		return nil, nil, translateError(err)
 	}
-	if openInfo, err := current.Stat("."); err == nil && os.SameFile(openInfo, pathInfo) {
-		return current, nil
+	openInfo, openErr := current.root.Stat(".")
+	if openErr == nil && os.SameFile(openInfo, pathInfo) {
+		return current.root, current.info, nil
 	}
 	root, err := os.OpenRoot(s.path)
 	if errors.Is(err, iofs.ErrNotExist) { // removed since os.Stat
-		return s.missing, nil
+		return s.missing, nil, nil
 	}
-	return root, translateError(err)
+	if err != nil {
+		return nil, nil, translateError(err)
+	}
+	// A new handle replaces a stale one. It does not help if the same directory is still inaccessible, which is not a change.
+	if openErr != nil && os.SameFile(current.info, pathInfo) && !isAccessible(root) {
+		_ = root.Close() // a directory handle has nothing to flush
+		return current.root, current.info, nil
+	}
+	return root, pathInfo, nil
 }
 
 func isAccessible(dir *os.Root) bool {

@@ -73,7 +73,7 @@ func TestWatchFindsTheCurrentOwnerBehindAPointer(t *testing.T) {
 	for want, location := range map[string]*Location{"three": l, "one": nil} {
 		w := NewWatch(Store{Objects: s, Markers: s.open(location), Heard: func(error) {}, NoBucket: func(error) bool { return false }},
 			Cluster{Ours: func() ([]string, error) { return []string{"three", "two"}, nil }}, slog.Default())
-		if sight, err := w.observe(t.Context(), nil); err != nil || sight.owner != want {
+		if sight, err := w.observe(t.Context(), w.store.Load(), nil); err != nil || sight.owner != want {
 			t.Errorf("the watch sees the owner %q, want %s: %v", sight.owner, want, err)
 		}
 	}

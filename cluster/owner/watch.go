@@ -31,8 +31,8 @@ type Watch struct {
 	lastResult atomic.Pointer[checkResult]
 	// firstDone is closed when the first check has ended, with any outcome.
 	firstDone chan struct{}
-	// firstResult is closed when lastResult is first set.
-	firstResult chan struct{}
+	// wake makes Run start the next check without waiting.
+	wake chan struct{}
 	// needsLeader is true if the store responded to the last check, but the metadata was unavailable, as during an election.
 	needsLeader atomic.Bool
 	rollback    rollbackCheck
@@ -40,9 +40,9 @@ type Watch struct {
 
 	// mu is held during a check and guards the fields below.
 	mu sync.Mutex
-	// began is the start of the first check, and lastFoundKey is the key of the newest layer that was found in the store.
-	began        time.Time
-	lastFoundKey string
+	// began is the start of the first check, and lastFound is the newest layer that was found in the store.
+	began     time.Time
+	lastFound foundLayer
 	// accepted is the last place that has passed checkCopy.
 	accepted string
 	// mountChecked is true if checkMount has nothing left to ask about the directory.
@@ -79,10 +79,19 @@ type Store struct {
 	WriteErr func() error
 }
 
-// watchedStore is a Store with the directory that it used when the Watch received it.
+// watchedStore is a Store with the progress of its first check.
 type watchedStore struct {
 	Store
-	initial directoryID
+	// firstResult is closed when lastResult first describes this store.
+	firstResult chan struct{}
+	// requestCheck wakes Run once, and returns the time until which requests wait for firstResult.
+	requestCheck func() time.Time
+}
+
+// foundLayer is the key of a layer, and the directory in which it was found.
+type foundLayer struct {
+	key       string
+	directory directoryID
 }
 
 // directory identifies the directory that is now in use.
@@ -165,16 +174,19 @@ var errReadLayers = errors.New("read the list of expected layers")
 
 // NewWatch returns a Watch. Checks begin when Run is called.
 func NewWatch(store Store, cluster Cluster, log *slog.Logger) *Watch {
-	w := &Watch{cluster: cluster, log: log, firstDone: make(chan struct{}), firstResult: make(chan struct{})}
+	w := &Watch{cluster: cluster, log: log, firstDone: make(chan struct{}), wake: make(chan struct{}, 1)}
 	w.SetStore(store)
 	return w
 }
 
-// SetStore replaces the store that later checks examine. The previous result remains in effect until the next check.
+// SetStore replaces the store that later checks examine. No request is admitted until the new store has been checked. The first
+// request makes Run start that check, and requests wait up to three seconds for it.
 func (w *Watch) SetStore(store Store) {
-	watched := &watchedStore{Store: store}
-	watched.initial = watched.directory()
-	w.store.Store(watched)
+	requestCheck := sync.OnceValue(func() time.Time {
+		pace.Signal(w.wake)
+		return time.Now().Add(firstCheckTimeout)
+	})
+	w.store.Store(&watchedStore{Store: store, firstResult: make(chan struct{}), requestCheck: requestCheck})
 }
 
 // Run checks the store periodically until ctx is canceled.
@@ -213,7 +225,10 @@ func (w *Watch) Run(ctx context.Context) error {
 		if failed { // An error during an election must not last until the next regular check.
 			wait = min(wait, 2*retryInterval)
 		}
-		if !pace.Wait(ctx, wait) {
+		select {
+		case <-time.After(pace.Next(wait)):
+		case <-w.wake:
+		case <-ctx.Done():
 			return nil
 		}
 	}

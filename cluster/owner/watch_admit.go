@@ -47,6 +47,12 @@ func (w *Watch) Admit(ctx context.Context) error {
 			return errStoreUnchecked
 		}
 	}
+	if store := w.store.Load(); known.directory.store != store { // The stores have swapped roles.
+		if err := store.waitForResult(ctx, time.Until(store.requestCheck())); err != nil {
+			return err
+		}
+		known = w.lastResult.Load()
+	}
 	if known.problem == "" {
 		return w.checkNotReplaced(known.directory)
 	}
@@ -64,16 +70,12 @@ func (w *Watch) AdmitWrite(ctx context.Context) error {
 		"this node cannot list its store to check that it is not a copy: try another node, or run `pontoon status` for details")
 }
 
-// checkNotReplaced returns an error if the store uses another directory than the checked one. That may be an empty mount point.
+// checkNotReplaced returns an error if the store or its directory differs from the checked one. It may be an empty mount point.
 func (w *Watch) checkNotReplaced(checked directoryID) error {
-	store := w.store.Load()
-	if checked.store != store { // Requests continue when the stores swap roles.
-		checked = store.initial
-	}
-	if store.directory() == checked {
+	if w.store.Load().directory() == checked {
 		return nil
 	}
-	return meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_STORE, "the layer directory was replaced, and is being checked")
+	return meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_STORE, "the layer store was replaced, and is being checked")
 }
 
 // waitForFirstCheck waits until the first check has ended. If that check only lacked a leader, it also waits briefly for the next.
@@ -86,10 +88,16 @@ func (w *Watch) waitForFirstCheck(ctx context.Context) error {
 	if !w.needsLeader.Load() {
 		return nil
 	}
+	return w.store.Load().waitForResult(ctx, 2*retryInterval)
+}
+
+// waitForResult waits until a check of the store has a result, or until the timeout. It returns an error only if ctx is done.
+func (s *watchedStore) waitForResult(ctx context.Context, timeout time.Duration) error {
 	select {
-	case <-w.firstResult:
-	case <-time.After(2 * retryInterval):
+	case <-s.firstResult:
+	case <-time.After(timeout):
 	case <-ctx.Done():
+		return context.Cause(ctx)
 	}
 	return nil
 }

@@ -27,13 +27,16 @@ func (w *Watch) Look(ctx context.Context) error {
 		w.setResult(checkResult{directory: store.directory()}) // The store cannot hold a marker.
 		return nil
 	}
-	result, missing, err := w.observeAndCheck(ctx, ours)
+	result, missing, err := w.observeAndCheck(ctx, store, ours)
 	if err == nil && result.problem == "" && missing && store.Make != nil {
 		w.log.Warn("the layer directory was missing and had held no layers: creating it again", "store", store.Place)
 		if err := store.Make(); err != nil {
 			return err
 		}
-		result, _, err = w.observeAndCheck(ctx, ours) // Make may have found a directory that was mounted in the meantime.
+		result, missing, err = w.observeAndCheck(ctx, store, ours) // Make may have found a directory that was mounted in the meantime.
+		if err == nil && result.problem == "" && missing {
+			return fmt.Errorf("%s disappeared again after it was created", store.Place)
+		}
 	}
 	if err != nil {
 		return err
@@ -42,9 +45,9 @@ func (w *Watch) Look(ctx context.Context) error {
 	return result.unverified
 }
 
-// observeAndCheck returns the result for the directory or bucket that is now in use, and whether that is missing.
-func (w *Watch) observeAndCheck(ctx context.Context, ours []string) (result checkResult, missing bool, err error) {
-	local, err := w.observe(ctx, nil)
+// observeAndCheck returns the result for the directory or bucket that store now uses, and whether that is missing.
+func (w *Watch) observeAndCheck(ctx context.Context, store *watchedStore, ours []string) (result checkResult, missing bool, err error) {
+	local, err := w.observe(ctx, store, nil)
 	w.reach.failed.Store(err != nil)
 	if err != nil {
 		return checkResult{}, false, err
@@ -70,7 +73,7 @@ func (w *Watch) check(ctx context.Context, ours []string, local Sight) (checkRes
 		if err != nil || result.problem != "" {
 			return result, err
 		}
-		if len(layers) == 0 || layers[0].key == w.lastFoundKey {
+		if len(layers) == 0 || w.lastFound == (foundLayer{layers[0].key, local.directory}) {
 			return result, nil
 		}
 		layers = layers[:1] // The newest layer distinguishes the store from an older copy of it.
@@ -85,7 +88,7 @@ func (w *Watch) check(ctx context.Context, ours []string, local Sight) (checkRes
 		return checkResult{}, err
 	}
 	if marked && local.sizes[0] == layers[0].size {
-		w.lastFoundKey = layers[0].key
+		w.lastFound = foundLayer{layers[0].key, local.directory}
 		return result, nil
 	}
 	compared, err := w.compareWithPeers(ctx, ours, local, layers, keys)
@@ -154,8 +157,8 @@ func (w *Watch) compareWithPeers(ctx context.Context, ours []string, local Sight
 // setResult records the result of a check and logs any change.
 func (w *Watch) setResult(result checkResult) {
 	before := w.lastResult.Swap(&result)
-	if before == nil {
-		close(w.firstResult)
+	if store := result.directory.store; before == nil || before.directory.store != store {
+		close(store.firstResult)
 	}
 	switch {
 	case result.problem != "" && (before == nil || before.problem != result.problem):
@@ -166,8 +169,7 @@ func (w *Watch) setResult(result checkResult) {
 }
 
 // observe reads the marker and the sizes of keys from this node's store. An error means that the store does not respond.
-func (w *Watch) observe(ctx context.Context, keys []string) (Sight, error) {
-	store := w.store.Load()
+func (w *Watch) observe(ctx context.Context, store *watchedStore, keys []string) (Sight, error) {
 	sight := Sight{store: store.Place, directory: store.directory()}
 	if store.Follow != nil {
 		changed, missing, err := store.Follow()

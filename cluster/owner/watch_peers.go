@@ -165,7 +165,7 @@ func (s *storeService) Look(ctx context.Context, req *clusterv1.LookRequest) (*c
 	if n := len(req.GetKeys()); n > maxRequestKeys {
 		return nil, status.Errorf(codes.InvalidArgument, "got %d keys, expected at most %d", n, maxRequestKeys)
 	}
-	sight, err := s.watch.observe(ctx, req.GetKeys())
+	sight, err := s.watch.observe(ctx, s.watch.store.Load(), req.GetKeys())
 	if err != nil {
 		return nil, status.Errorf(codes.FailedPrecondition, "the store of this node is not responding: %v", err)
 	}

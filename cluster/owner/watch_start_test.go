@@ -4,10 +4,12 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/pontoon-registry/pontoon/blobs"
 	"github.com/pontoon-registry/pontoon/blobs/mem"
 	"github.com/pontoon-registry/pontoon/meta"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
@@ -56,26 +58,110 @@ func markedDirectory(t *testing.T, generation *uint64) Store {
 	}
 }
 
-func TestRequestsContinueAfterASwapUnlessTheDirectoryIsReplaced(t *testing.T) {
-	first, second := uint64(1), uint64(5)
-	w := NewWatch(markedDirectory(t, &first), Cluster{
+// swapTo runs a Watch of a valid bucket, and swaps to next just after a check. The other member has the right store.
+func swapTo(t *testing.T, next Store) *Watch {
+	bucket := markedDirectory(t, new(uint64))
+	bucket.Follow, bucket.Generation = nil, nil
+	w := NewWatch(bucket, Cluster{
+		Ours:   func() ([]string, error) { return []string{"one"}, nil },
+		Layers: func(context.Context) ([]Layer, error) { return nil, nil },
+		Others: func(context.Context, []string) []Sight { return []Sight{{owner: "one"}} },
+	}, slog.New(slog.DiscardHandler))
+	go func() { _ = w.Run(t.Context()) }() // Run returns no error, and synctest waits for it.
+	synctest.Wait()
+	if err := w.AdmitWrite(t.Context()); err != nil {
+		t.Fatalf("before the swap: %v", err)
+	}
+	w.SetStore(next)
+	return w
+}
+
+func TestRequestsWaitForTheCheckAfterASwap(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const checkTakes = 100 * time.Millisecond
+		var generation uint64
+		next := markedDirectory(t, &generation)
+		next.Follow = func() (changed, missing bool, err error) {
+			<-time.After(checkTakes)
+			return false, false, nil
+		}
+		w, began := swapTo(t, next), time.Now()
+		if err := w.AdmitWrite(t.Context()); err != nil || time.Since(began) != checkTakes {
+			t.Errorf("got %v after %v", err, time.Since(began))
+		}
+		generation++
+		if w.Admit(t.Context()) == nil {
+			t.Error("a request was admitted into a replaced directory")
+		}
+	})
+}
+
+func TestASwapToAnEmptyMountPointAdmitsNothing(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		empty := markedDirectory(t, new(uint64))
+		empty.Objects = newWeakStore(false, false)
+		w := swapTo(t, empty)
+		if err := w.AdmitWrite(t.Context()); err == nil || w.Problem() == "" {
+			t.Errorf("got %v, with the problem %q", err, w.Problem())
+		}
+	})
+}
+
+func TestOnlyTheFirstRequestsWaitForAStoreThatFailsAfterASwap(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		failing := markedDirectory(t, new(uint64))
+		failing.Follow = func() (changed, missing bool, err error) { return false, false, errors.New("stale mount") }
+		w, began := swapTo(t, failing), time.Now()
+		for range 2 {
+			if err := w.Admit(t.Context()); meta.KindOf(err) != metav1.Kind_KIND_UNAVAILABLE || time.Since(began) != firstCheckTimeout {
+				t.Errorf("got %v after %v", err, time.Since(began))
+			}
+		}
+	})
+}
+
+func TestADirectoryThatDisappearsAfterItsCreationIsNotAccepted(t *testing.T) {
+	var generation uint64
+	store, isMissing := markedDirectory(t, &generation), false
+	store.Follow = func() (changed, missing bool, err error) { return false, isMissing, nil }
+	store.Make = func() error {
+		generation += 2
+		return nil
+	}
+	w := NewWatch(store, Cluster{
 		Ours:   func() ([]string, error) { return []string{"one"}, nil },
 		Layers: func(context.Context) ([]Layer, error) { return nil, nil },
 	}, slog.New(slog.DiscardHandler))
 	if err := w.Look(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	w.SetStore(markedDirectory(t, &second))
-	first++
-	if err := w.Admit(t.Context()); err != nil {
-		t.Errorf("after the swap: %v", err)
+	generation, isMissing = 1, true
+	if look, admit := w.Look(t.Context()), w.Admit(t.Context()); look == nil || admit == nil {
+		t.Errorf("check: %v, request: %v", look, admit)
 	}
-	second++
-	if w.Admit(t.Context()) == nil {
-		t.Error("a request was admitted into the unchecked directory")
+}
+
+func TestTheNewestLayerIsLookedUpAgainInAReplacedDirectory(t *testing.T) {
+	var generation uint64
+	store, layers := markedDirectory(t, &generation), mem.New(0)
+	store.Blobs = layers
+	newest := Layer{key: blobs.TestKey("newest"), size: 1}
+	if err := layers.PutKey(t.Context(), newest.key, newest.size, strings.NewReader("1")); err != nil {
+		t.Fatal(err)
 	}
-	if err := errors.Join(w.Look(t.Context()), w.Admit(t.Context())); err != nil {
-		t.Errorf("after the check: %v", err)
+	w := NewWatch(store, Cluster{
+		Ours:   func() ([]string, error) { return []string{"one"}, nil },
+		Layers: func(context.Context) ([]Layer, error) { return []Layer{newest}, nil },
+		Others: func(context.Context, []string) []Sight {
+			return []Sight{{Leads: true, owner: "one", sizes: []int64{1}}}
+		},
+	}, slog.New(slog.DiscardHandler))
+	if err := errors.Join(w.Look(t.Context()), w.Admit(t.Context()), layers.Delete(t.Context(), newest.key)); err != nil {
+		t.Fatal(err)
+	}
+	generation++ // An older copy is now mounted.
+	if err := w.Look(t.Context()); err != nil || w.Admit(t.Context()) == nil {
+		t.Errorf("the older copy is not rejected; the check returned %v", err)
 	}
 }
 
@@ -135,7 +221,7 @@ func TestADirectoryThatIsReplacedWhileAProblemEndsIsChecked(t *testing.T) {
 			return nil, nil
 		},
 	}, slog.New(slog.DiscardHandler))
-	w.setResult(checkResult{problem: "the directory is missing"})
+	w.setResult(checkResult{problem: "the directory is missing", directory: w.store.Load().directory()})
 	if err := w.Look(t.Context()); err != nil || w.Problem() != "" {
 		t.Fatalf("the check returned %v, with the problem %q", err, w.Problem())
 	}
