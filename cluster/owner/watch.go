@@ -22,7 +22,7 @@ import (
 //	check the marker and the newest layers ─► all present ───────────────────────────────► right store
 //	                                       └► something is missing ─► ask other members ─► evaluate
 //
-// If the store does not respond, the previous result remains in effect.
+// If the store does not respond, its previous result remains in effect.
 type Watch struct {
 	store   atomic.Pointer[watchedStore]
 	cluster Cluster
@@ -155,7 +155,7 @@ const (
 	directoryInterval, bucketInterval = time.Second, 10 * time.Second
 	// retryInterval is the interval between checks while the store is wrong or the result is unknown.
 	retryInterval = time.Second
-	// firstCheckTimeout limits the first check, for which readiness waits.
+	// firstCheckTimeout limits the first check, for which readiness waits, and the time for which requests wait after SetStore.
 	firstCheckTimeout = 3 * time.Second
 	// peerGracePeriod is how long after startup a decision is postponed while other members do not respond.
 	peerGracePeriod = 5 * time.Second
@@ -167,7 +167,7 @@ const (
 
 // errStoreUnchecked is returned while it is not yet known whether this is the right store.
 var errStoreUnchecked = meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_STORE,
-	"the layer store has not responded since this node started")
+	"the layer store has not responded since this node started to use it")
 
 // errReadLayers marks an error of a check that came from the metadata, not from the store.
 var errReadLayers = errors.New("read the list of expected layers")
@@ -243,6 +243,14 @@ func (w *Watch) interval() time.Duration {
 		return directoryInterval
 	}
 	return bucketInterval
+}
+
+// resultFor returns the last result if it describes store, and nil otherwise.
+func (w *Watch) resultFor(store *watchedStore) *checkResult {
+	if known := w.lastResult.Load(); known != nil && known.directory.store == store {
+		return known
+	}
+	return nil
 }
 
 // Problem explains why this node has the wrong store. It is empty if no problem is known.

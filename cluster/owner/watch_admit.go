@@ -34,24 +34,19 @@ func (w *Watch) Admit(ctx context.Context) error {
 	if w.reach.hangs.Load() {
 		return meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_STORE, "this node's layer store is not responding")
 	}
-	known := w.lastResult.Load()
+	known := w.resultFor(w.store.Load())
 	if known == nil {
 		if err := w.waitForFirstCheck(ctx); err != nil {
 			return err
 		}
-		known = w.lastResult.Load()
+		store := w.store.Load()
+		known = w.resultFor(store)
 		if known == nil {
-			if err := w.store.Load().Refused(); err != nil {
+			if err := store.Refused(); err != nil {
 				return err
 			}
 			return errStoreUnchecked
 		}
-	}
-	if store := w.store.Load(); known.directory.store != store { // The stores have swapped roles.
-		if err := store.waitForResult(ctx, time.Until(store.requestCheck())); err != nil {
-			return err
-		}
-		known = w.lastResult.Load()
 	}
 	if known.problem == "" {
 		return w.checkNotReplaced(known.directory)
@@ -79,7 +74,12 @@ func (w *Watch) checkNotReplaced(checked directoryID) error {
 }
 
 // waitForFirstCheck waits until the first check has ended. If that check only lacked a leader, it also waits briefly for the next.
+// After a swap, it starts the first check of the new store, and waits briefly for its result.
 func (w *Watch) waitForFirstCheck(ctx context.Context) error {
+	known, store := w.lastResult.Load(), w.store.Load()
+	if known != nil && known.directory.store != store {
+		return store.waitForResult(ctx, time.Until(store.requestCheck()))
+	}
 	select {
 	case <-w.firstDone:
 	case <-ctx.Done():
@@ -88,7 +88,7 @@ func (w *Watch) waitForFirstCheck(ctx context.Context) error {
 	if !w.needsLeader.Load() {
 		return nil
 	}
-	return w.store.Load().waitForResult(ctx, 2*retryInterval)
+	return store.waitForResult(ctx, 2*retryInterval)
 }
 
 // waitForResult waits until a check of the store has a result, or until the timeout. It returns an error only if ctx is done.

@@ -11,7 +11,7 @@ import (
 	"github.com/pontoon-registry/pontoon/blobs"
 )
 
-// Look checks the store once. An error means that the check was inconclusive, and the previous result remains in effect.
+// Look checks the store once. An error means that the check was inconclusive, and the store's previous result remains in effect.
 func (w *Watch) Look(ctx context.Context) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -188,7 +188,7 @@ func (w *Watch) observe(ctx context.Context, store *watchedStore, keys []string)
 	}
 	owner, _, err := MarkIn(store.Objects, w.log).Owner(ctx)
 	store.Heard(err) // This detects rejected requests even when no client is pulling.
-	if known := w.lastResult.Load(); store.NoBucket(err) && (known == nil || known.problem != "") {
+	if known := w.resultFor(store); store.NoBucket(err) && (known == nil || known.problem != "") {
 		// A bucket that is known to be right does not count as missing here: it was deleted, which affects all nodes.
 		sight.missing = true
 		sight.sizes = allMissing(keys)

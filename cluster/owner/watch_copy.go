@@ -90,7 +90,7 @@ func (w *Watch) checkCopy(ctx context.Context, local Sight, layers []Layer) (res
 		return result, nil
 	}
 	timeout := firstCheckTimeout - followTimeout
-	if w.lastResult.Load() != nil { // Pulls no longer wait for this check.
+	if w.resultFor(local.directory.store) != nil { // Pulls no longer wait for this check.
 		timeout = checkTimeout - firstCheckTimeout
 	}
 	listCtx, cancel := context.WithTimeout(ctx, timeout)

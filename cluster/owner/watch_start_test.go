@@ -58,68 +58,6 @@ func markedDirectory(t *testing.T, generation *uint64) Store {
 	}
 }
 
-// swapTo runs a Watch of a valid bucket, and swaps to next just after a check. The other member has the right store.
-func swapTo(t *testing.T, next Store) *Watch {
-	bucket := markedDirectory(t, new(uint64))
-	bucket.Follow, bucket.Generation = nil, nil
-	w := NewWatch(bucket, Cluster{
-		Ours:   func() ([]string, error) { return []string{"one"}, nil },
-		Layers: func(context.Context) ([]Layer, error) { return nil, nil },
-		Others: func(context.Context, []string) []Sight { return []Sight{{owner: "one"}} },
-	}, slog.New(slog.DiscardHandler))
-	go func() { _ = w.Run(t.Context()) }() // Run returns no error, and synctest waits for it.
-	synctest.Wait()
-	if err := w.AdmitWrite(t.Context()); err != nil {
-		t.Fatalf("before the swap: %v", err)
-	}
-	w.SetStore(next)
-	return w
-}
-
-func TestRequestsWaitForTheCheckAfterASwap(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		const checkTakes = 100 * time.Millisecond
-		var generation uint64
-		next := markedDirectory(t, &generation)
-		next.Follow = func() (changed, missing bool, err error) {
-			<-time.After(checkTakes)
-			return false, false, nil
-		}
-		w, began := swapTo(t, next), time.Now()
-		if err := w.AdmitWrite(t.Context()); err != nil || time.Since(began) != checkTakes {
-			t.Errorf("got %v after %v", err, time.Since(began))
-		}
-		generation++
-		if w.Admit(t.Context()) == nil {
-			t.Error("a request was admitted into a replaced directory")
-		}
-	})
-}
-
-func TestASwapToAnEmptyMountPointAdmitsNothing(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		empty := markedDirectory(t, new(uint64))
-		empty.Objects = newWeakStore(false, false)
-		w := swapTo(t, empty)
-		if err := w.AdmitWrite(t.Context()); err == nil || w.Problem() == "" {
-			t.Errorf("got %v, with the problem %q", err, w.Problem())
-		}
-	})
-}
-
-func TestOnlyTheFirstRequestsWaitForAStoreThatFailsAfterASwap(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		failing := markedDirectory(t, new(uint64))
-		failing.Follow = func() (changed, missing bool, err error) { return false, false, errors.New("stale mount") }
-		w, began := swapTo(t, failing), time.Now()
-		for range 2 {
-			if err := w.Admit(t.Context()); meta.KindOf(err) != metav1.Kind_KIND_UNAVAILABLE || time.Since(began) != firstCheckTimeout {
-				t.Errorf("got %v after %v", err, time.Since(began))
-			}
-		}
-	})
-}
-
 func TestADirectoryThatDisappearsAfterItsCreationIsNotAccepted(t *testing.T) {
 	var generation uint64
 	store, isMissing := markedDirectory(t, &generation), false

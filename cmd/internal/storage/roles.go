@@ -129,16 +129,19 @@ func (m *Member) updateStoreRoles(ctx context.Context) {
 	if next == before.Roles {
 		return
 	}
-	if next.Primary != before.Primary {
+	swapped := next.Primary != before.Primary
+	if swapped {
 		next.Primary.setReplica(false)
 		next.Replica.setReplica(true)
 		if m.Identity != nil {
 			m.Identity.SetStore(next.Primary.ownerStore())
 		}
+	}
+	m.Stores.state.Store(&rolesState{next, make(chan struct{})}) // Nothing may block since SetStore, because checks read the roles.
+	close(before.replaced)
+	if swapped {
 		m.log.Info("the stores have swapped roles", "primary", next.Primary.Location, "replica", next.Replica.Location)
 	}
-	m.Stores.state.Store(&rolesState{next, make(chan struct{})})
-	close(before.replaced)
 }
 
 // WatchStoreRoles follows the roles until ctx is canceled.
