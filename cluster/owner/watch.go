@@ -155,8 +155,10 @@ const (
 	directoryInterval, bucketInterval = time.Second, 10 * time.Second
 	// retryInterval is the interval between checks while the store is wrong or the result is unknown.
 	retryInterval = time.Second
-	// firstCheckTimeout limits the first check, for which readiness waits, and the time for which requests wait after SetStore.
+	// firstCheckTimeout limits the first check, for which readiness waits.
 	firstCheckTimeout = 3 * time.Second
+	// swapTimeout limits the wait of requests after SetStore. It exceeds the timeouts of checkMount and checkCopy together.
+	swapTimeout = 4 * time.Second
 	// peerGracePeriod is how long after startup a decision is postponed while other members do not respond.
 	peerGracePeriod = 5 * time.Second
 	// checkTimeout limits each later check.
@@ -180,11 +182,11 @@ func NewWatch(store Store, cluster Cluster, log *slog.Logger) *Watch {
 }
 
 // SetStore replaces the store that later checks examine. No request is admitted until the new store has been checked. The first
-// request makes Run start that check, and requests wait up to three seconds for it.
+// request makes Run start that check, and requests wait up to four seconds for it.
 func (w *Watch) SetStore(store Store) {
 	requestCheck := sync.OnceValue(func() time.Time {
 		pace.Signal(w.wake)
-		return time.Now().Add(firstCheckTimeout)
+		return time.Now().Add(swapTimeout)
 	})
 	w.store.Store(&watchedStore{Store: store, firstResult: make(chan struct{}), requestCheck: requestCheck})
 }

@@ -36,7 +36,7 @@ func (w *Watch) Admit(ctx context.Context) error {
 	}
 	known := w.resultFor(w.store.Load())
 	if known == nil {
-		if err := w.waitForFirstCheck(ctx); err != nil {
+		if err := w.waitForStore(ctx); err != nil {
 			return err
 		}
 		store := w.store.Load()
@@ -74,12 +74,8 @@ func (w *Watch) checkNotReplaced(checked directoryID) error {
 }
 
 // waitForFirstCheck waits until the first check has ended. If that check only lacked a leader, it also waits briefly for the next.
-// After a swap, it starts the first check of the new store, and waits briefly for its result.
 func (w *Watch) waitForFirstCheck(ctx context.Context) error {
-	known, store := w.lastResult.Load(), w.store.Load()
-	if known != nil && known.directory.store != store {
-		return store.waitForResult(ctx, time.Until(store.requestCheck()))
-	}
+	store := w.store.Load()
 	select {
 	case <-w.firstDone:
 	case <-ctx.Done():
@@ -89,6 +85,20 @@ func (w *Watch) waitForFirstCheck(ctx context.Context) error {
 		return nil
 	}
 	return store.waitForResult(ctx, 2*retryInterval)
+}
+
+// waitForStore waits for the first result after a start, and then for the first result after a swap. Both waits are limited.
+func (w *Watch) waitForStore(ctx context.Context) error {
+	if w.lastResult.Load() == nil {
+		if err := w.waitForFirstCheck(ctx); err != nil {
+			return err
+		}
+	}
+	known, store := w.lastResult.Load(), w.store.Load()
+	if known == nil || known.directory.store == store {
+		return nil
+	}
+	return store.waitForResult(ctx, time.Until(store.requestCheck()))
 }
 
 // waitForResult waits until a check of the store has a result, or until the timeout. It returns an error only if ctx is done.

@@ -90,13 +90,15 @@ func (w *Watch) checkCopy(ctx context.Context, local Sight, layers []Layer) (res
 		return result, nil
 	}
 	timeout := firstCheckTimeout - followTimeout
-	if w.resultFor(local.directory.store) != nil { // Pulls no longer wait for this check.
+	known := w.resultFor(local.directory.store)
+	if known != nil { // Pulls no longer wait for this check.
 		timeout = checkTimeout - firstCheckTimeout
 	}
 	listCtx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	original, index, err := w.cluster.LastWrite(listCtx)
-	if err != nil && w.Problem() == "" && time.Since(w.began) >= peerGracePeriod {
+	wasRejected := known != nil && known.problem != ""
+	if err != nil && !wasRejected && time.Since(w.began) >= peerGracePeriod {
 		result.unverified = fmt.Errorf("pushes are rejected until a listing shows that %s is not a copy: %w", local.store, err)
 		return result, nil // Pulls must not depend on a listing. The next check repeats it.
 	}

@@ -52,7 +52,7 @@ func markedDirectory(t *testing.T, generation *uint64) Store {
 	objects := newWeakStore(false, false)
 	mustBootstrap(t, objects.open(newLocation("here")), "one")
 	return Store{
-		Objects: objects, Heard: func(error) {}, NoBucket: func(error) bool { return false },
+		Objects: objects, Heard: func(error) {}, NoBucket: func(error) bool { return false }, Refused: func() error { return nil },
 		Follow:     func() (changed, missing bool, err error) { return false, false, nil },
 		Generation: func() uint64 { return *generation },
 	}

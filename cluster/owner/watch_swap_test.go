@@ -70,6 +70,39 @@ func TestASlowListingAfterASwapFailsNoPull(t *testing.T) {
 	})
 }
 
+func TestAProblemOfTheOldStoreDoesNotBlockASlowNewStore(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := swapTo(t, markedDirectory(t, new(uint64)), 2*firstCheckTimeout)
+		w.setResult(checkResult{problem: "the old store is not mounted", directory: w.lastResult.Load().directory})
+		if err := w.Admit(t.Context()); err != nil {
+			t.Errorf("a pull: %v", err)
+		}
+		<-time.After(checkTimeout)
+		if err := w.AdmitWrite(t.Context()); err != nil {
+			t.Errorf("a push after the listing: %v", err)
+		}
+	})
+}
+
+func TestASwapDuringTheFirstCheckFailsNoRequest(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const checkTakes = 100 * time.Millisecond
+		w := NewWatch(markedDirectory(t, new(uint64)), Cluster{
+			Ours: func() ([]string, error) { return []string{"one"}, nil },
+			Layers: func(context.Context) ([]Layer, error) {
+				<-time.After(checkTakes)
+				return nil, nil
+			},
+		}, slog.New(slog.DiscardHandler))
+		go func() { _ = w.Run(t.Context()) }() // Run returns no error, and synctest waits for it.
+		next := markedDirectory(t, new(uint64))
+		time.AfterFunc(checkTakes/2, func() { w.SetStore(next) })
+		if err := w.Admit(t.Context()); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
 func TestASwapToAnEmptyMountPointAdmitsNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		empty := markedDirectory(t, new(uint64))
@@ -102,7 +135,7 @@ func TestOnlyTheFirstRequestsWaitForAStoreThatFailsAfterASwap(t *testing.T) {
 		w := swapTo(t, failing, 0)
 		began := time.Now()
 		for range 2 {
-			if err := w.Admit(t.Context()); !errors.Is(err, denied) || time.Since(began) != firstCheckTimeout {
+			if err := w.Admit(t.Context()); !errors.Is(err, denied) || time.Since(began) != swapTimeout {
 				t.Errorf("got %v after %v", err, time.Since(began))
 			}
 		}

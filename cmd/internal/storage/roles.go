@@ -137,7 +137,8 @@ func (m *Member) updateStoreRoles(ctx context.Context) {
 			m.Identity.SetStore(next.Primary.ownerStore())
 		}
 	}
-	m.Stores.state.Store(&rolesState{next, make(chan struct{})}) // Nothing may block since SetStore, because checks read the roles.
+	// Do not block between SetStore and this call: a check of the new store reads the roles.
+	m.Stores.state.Store(&rolesState{next, make(chan struct{})})
 	close(before.replaced)
 	if swapped {
 		m.log.Info("the stores have swapped roles", "primary", next.Primary.Location, "replica", next.Replica.Location)
