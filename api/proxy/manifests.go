@@ -191,17 +191,17 @@ func (f *fetcher) headManifest(ctx context.Context, reference string) (ocispec.D
 	if strings.Contains(reference, ":") {
 		return head, f.upstreamError(ctx, metav1.Noun_NOUN_MANIFEST, "manifest "+reference, err)
 	}
-	if f.known && responseOf(err).Status == http.StatusForbidden && !f.isPolicyDenial(err) && f.isUnlisted(ctx, reference) {
-		err = remote.ErrNotFound
+	// Artifactory can respond with 403 for a missing tag, which is not a failure of the upstream.
+	if f.known && responseOf(err).Status == http.StatusForbidden && !f.isPolicyDenial(err) {
+		switch tags, listErr := f.listTags(ctx); {
+		case listErr != nil: // report the denial
+		case slices.Contains(tags, reference): // it may have been pushed since the denial
+			head, err = client.HeadManifest(readCtx, f.from.Upstream, reference)
+		default:
+			err = remote.ErrNotFound
+		}
 	}
 	return head, f.upstreamError(ctx, metav1.Noun_NOUN_TAG, "tag "+reference, err)
-}
-
-// isUnlisted reports whether the upstream's complete tag list lacks a tag. Artifactory can respond with 403 for a missing
-// tag, which is not a failure of the upstream.
-func (f *fetcher) isUnlisted(ctx context.Context, tag string) bool {
-	tags, err := f.listTags(ctx)
-	return err == nil && !slices.Contains(tags, tag)
 }
 
 func (f *fetcher) digestOf(tag string, head ocispec.Descriptor) (meta.Digest, error) {

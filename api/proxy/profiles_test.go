@@ -104,6 +104,21 @@ func TestDenialOfListedTagIsUpstreamFailure(t *testing.T) {
 	})
 }
 
+func TestTagPushedAfterItsDenialIsServed(t *testing.T) {
+	run(t, func(w *testCluster) {
+		w.nodes[0].pull("v1", w.up.AddImage("app", "v1", []byte("cached")))
+		synctest.Wait()
+		image := w.up.AddImage("app", "", []byte("new"))
+		clearDenial := w.up.Fail("", "/manifests/v2", 0, remotetest.Status(http.StatusForbidden))
+		w.up.Fail("", "/tags/list", 1, remotetest.Before(func() {
+			w.up.AddManifest("app", "v2", image.MediaType, image.Body)
+			clearDenial()
+		}))
+		w.nodes[0].pull("v2", image)
+		w.equal("trouble", w.nodes[0].proxy.Trouble("hub/**"), "")
+	})
+}
+
 // TestLimitedTagListDoesNotDelayPulls has more pages of tags than Quay serves at once.
 func TestLimitedTagListDoesNotDelayPulls(t *testing.T) {
 	run(t, func(w *testCluster) {

@@ -196,6 +196,20 @@ func TestDeniedFallbackTagIsMissingUnlessListed(t *testing.T) {
 	}
 }
 
+func TestFallbackTagWrittenAfterItsDenialIsRead(t *testing.T) {
+	up := remotetest.New(remotetest.Options{NoReferrers: true})
+	subject, referrer := up.AddImage("a/b", "1"), up.AddImage("a/b", "2", layer())
+	clearDenial := up.Fail("GET", "/manifests/sha256-", 0, remotetest.Status(403))
+	up.Fail("GET", "/tags/list", 1, remotetest.Before(func() {
+		up.AddIndex("a/b", remote.FallbackTag(subject.Digest), referrer.Descriptor)
+		clearDenial()
+	}))
+	got, err := client(t, up, remote.Config{}).Referrers(t.Context(), "a/b", subject.Digest)
+	if err != nil || len(got) != 1 || got[0].Digest != referrer.Digest {
+		t.Errorf("got %v (%v), want the referrer %s", got, err, referrer.Digest)
+	}
+}
+
 func TestEmptyAndBrokenListsDiffer(t *testing.T) {
 	for body, want := range map[string]error{
 		`{"tags":null}`: nil, `{"name":"a/b"}`: nil, "\ufeff" + `{"tags":[],"errors":[]}`: nil,

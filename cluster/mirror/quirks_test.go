@@ -26,6 +26,24 @@ func TestMirrorToTargetThatDeniesHEAD(t *testing.T) {
 	}
 }
 
+func TestMirrorMergesSignatureWrittenAfterItsDenial(t *testing.T) {
+	withMirrorRig(t, plainRegistry, func(w *mirrorRig) {
+		im := w.push("team/app:v1", "1")
+		ours := w.push("team/app:"+signatureTag(im), "ours")
+		clearDenial := w.remote.Fail("", signatureTag(im), 0, remotetest.Status(http.StatusForbidden))
+		w.remote.Fail(http.MethodGet, "/tags/list", 1, remotetest.Before(func() {
+			w.remote.AddImage("team/app", signatureTag(im), []byte("theirs"))
+			clearDenial()
+		}))
+		w.create("dr", pushRule("**", "far:"))
+		waitForMirrors()
+		w.wantEqual(w.status("dr").GetFailed(), 0)
+		w.wantEqual(w.remote.Tag("team/app", "v1"), im.Digest)
+		merged := string(w.remote.Content("team/app", w.remote.Tag("team/app", signatureTag(im))))
+		w.wantContains(merged, ours.Layers[0].Digest.String(), digest.FromString("theirs").String())
+	})
+}
+
 func TestMirrorPullsSignatureServedOnlyByTag(t *testing.T) {
 	withMirrorRig(t, plainRegistry, func(w *mirrorRig) {
 		im := w.remote.AddImage("team/app", "v1", []byte("1"))

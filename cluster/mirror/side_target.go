@@ -39,8 +39,12 @@ func (p *pair) deniedMeansAbsent(err error) bool {
 func (t copyTarget) lookup(ctx context.Context, repository, reference string) (tagValue, error) {
 	v, err := t.side.lookup(ctx, repository, reference)
 	if t.p.deniedMeansAbsent(err) && meta.IsSignatureList(reference) { // an unreadable list must not be overwritten
-		if tags, listErr := t.p.tags(ctx, t.side, repository); ignoreNotFound(listErr) != nil || slices.Contains(tags, reference) {
+		tags, listErr := t.p.tags(ctx, t.side, repository)
+		if ignoreNotFound(listErr) != nil {
 			return v, err
+		}
+		if slices.Contains(tags, reference) { // another attempt may have written it since the denial
+			return t.side.lookup(ctx, repository, reference)
 		}
 	}
 	_, byDigest := asDigest(reference)

@@ -67,3 +67,18 @@ func TestADeniedSignatureTagIsAbsentOnlyIfItIsNotListed(t *testing.T) {
 		}
 	})
 }
+
+func TestASignatureTagWrittenAfterItsDenialIsCopied(t *testing.T) {
+	withDefaultRegistries(t, func(p *pair) {
+		signature := cosignTag(p.from.AddImage("app", "v1", layer("a")).Descriptor, ".sig")
+		clearDenial := p.from.Fail("", signature, 0, remotetest.Status(http.StatusForbidden))
+		p.from.Fail("GET", "/tags/list", 1, remotetest.Before(func() {
+			p.from.AddImage("app", signature, []byte("signature"))
+			clearDenial()
+		}))
+		p.mustCopy()
+		if p.to.Tag("app", signature) == "" {
+			p.Errorf("got the tags %q, want %s among them", p.to.Tags("app"), signature)
+		}
+	})
+}

@@ -7,6 +7,8 @@ import (
 	"sync"
 	"time"
 
+	v1 "github.com/opencontainers/image-spec/specs-go/v1"
+
 	"github.com/pontoon-registry/pontoon/blobs/remote"
 	"github.com/pontoon-registry/pontoon/meta"
 )
@@ -30,21 +32,24 @@ type signatureListing struct {
 	at   time.Time
 }
 
-// explainDenial turns a 403 for a signature tag into remote.ErrNotFound if the repository's tag list lacks the tag. Some
-// Artifactory setups respond with 403 for every missing tag (https://github.com/sigstore/cosign/issues/2973). If the tag
-// is listed, or the list cannot be read, the result is an error, so that no image is copied without its signature.
-func (r Registry) explainDenial(ctx context.Context, repository, tag string, denial error) error {
-	e, ok := errors.AsType[*remote.Error](denial)
+// headTag looks up a tag. It turns a 403 for a signature tag into remote.ErrNotFound if the repository's tag list lacks the
+// tag. Some Artifactory setups respond with 403 for every missing tag (https://github.com/sigstore/cosign/issues/2973). If a
+// listed tag is denied, or the list cannot be read, the result is an error, so that no image is copied without its signature.
+func (r Registry) headTag(ctx context.Context, repository, tag string) (v1.Descriptor, error) {
+	found, err := r.client.HeadManifest(ctx, repository, tag)
+	e, ok := errors.AsType[*remote.Error](err)
 	if !ok || e.Status != http.StatusForbidden || !errors.Is(e.Kind, remote.ErrDenied) || meta.SubjectOfTag(tag) == "" {
-		return denial
+		return found, err
 	}
-	switch listed, err := r.signatureTags(ctx, repository); {
-	case Passing(err):
-		return err
-	case err != nil, listed[tag]:
-		return denial
+	switch listed, listErr := r.signatureTags(ctx, repository); {
+	case Passing(listErr):
+		return found, listErr
+	case listErr != nil:
+		return found, err
+	case listed[tag]: // it may have been written since the denial
+		return r.client.HeadManifest(ctx, repository, tag)
 	}
-	return remote.ErrNotFound
+	return found, remote.ErrNotFound
 }
 
 func (r Registry) signatureTags(ctx context.Context, repository string) (map[string]bool, error) {

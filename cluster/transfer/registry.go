@@ -25,9 +25,9 @@ func ociDigest(d meta.Digest) godigest.Digest { return godigest.Digest(d.String(
 
 // Resolve implements Reader with a HEAD request.
 func (r Registry) Resolve(ctx context.Context, repository, tag string) (meta.Digest, error) {
-	found, err := r.client.HeadManifest(ctx, repository, tag)
+	found, err := r.headTag(ctx, repository, tag)
 	if err != nil {
-		return "", r.explainDenial(ctx, repository, tag, err)
+		return "", err
 	}
 	return meta.ParseDigest(found.Digest.String())
 }
