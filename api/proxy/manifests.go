@@ -195,7 +195,7 @@ func (f *fetcher) headManifest(ctx context.Context, reference string) (ocispec.D
 	if f.known && responseOf(err).Status == http.StatusForbidden && !f.isPolicyDenial(err) {
 		switch tags, listErr := f.listTags(ctx); {
 		case listErr != nil: // report the denial
-		case slices.Contains(tags, reference): // it may have been pushed since the denial
+		case slices.Contains(tags, reference): // the tag may have been pushed since the denial
 			head, err = client.HeadManifest(readCtx, f.from.Upstream, reference)
 		default:
 			err = remote.ErrNotFound

@@ -107,7 +107,7 @@ func TestDenialOfListedTagIsUpstreamFailure(t *testing.T) {
 func TestTagPushedAfterItsDenialIsServed(t *testing.T) {
 	run(t, func(w *testCluster) {
 		w.nodes[0].pull("v1", w.up.AddImage("app", "v1", []byte("cached")))
-		synctest.Wait()
+		synctest.Wait() // the first pull lists the tags in the background, which must not trigger the push below
 		image := w.up.AddImage("app", "", []byte("new"))
 		clearDenial := w.up.Fail("", "/manifests/v2", 0, remotetest.Status(http.StatusForbidden))
 		w.up.Fail("", "/tags/list", 1, remotetest.Before(func() {

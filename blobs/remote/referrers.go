@@ -154,7 +154,7 @@ func (c *Client) readFallbackTag(ctx context.Context, repository string, subject
 		if listed, listErr := c.hasFallbackTag(ctx, repository, subject); listErr != nil || !listed {
 			return nil, listErr
 		}
-		m, err = c.getManifest(ctx, repository, FallbackTag(subject)) // it may have been written since the denial
+		m, err = c.getManifest(ctx, repository, FallbackTag(subject)) // the tag may have been written since the denial
 	}
 	switch {
 	case errors.Is(err, ErrNotFound), m.Digest == subject: // GitLab interprets the tag as the digest

@@ -36,11 +36,26 @@ func TestMirrorMergesSignatureWrittenAfterItsDenial(t *testing.T) {
 			clearDenial()
 		}))
 		w.create("dr", pushRule("**", "far:"))
-		waitForMirrors()
+		waitForMirrors() // a denied task would be retried only after a minute
 		w.wantEqual(w.status("dr").GetFailed(), 0)
 		w.wantEqual(w.remote.Tag("team/app", "v1"), im.Digest)
 		merged := string(w.remote.Content("team/app", w.remote.Tag("team/app", signatureTag(im))))
 		w.wantContains(merged, ours.Layers[0].Digest.String(), digest.FromString("theirs").String())
+	})
+}
+
+func TestMirrorKeepsSignatureThatItCannotRead(t *testing.T) {
+	withMirrorRig(t, plainRegistry, func(w *mirrorRig) {
+		im := w.push("team/app:v1", "1")
+		w.push("team/app:"+signatureTag(im), "ours")
+		theirs := w.remote.AddImage("team/app", signatureTag(im), []byte("theirs"))
+		w.remote.Fail(http.MethodHead, signatureTag(im), 0, remotetest.Status(http.StatusForbidden))
+		w.remote.Fail(http.MethodGet, signatureTag(im), 0, remotetest.Status(http.StatusForbidden))
+		w.create("dr", pushRule("**", "far:"))
+		waitForMirrors()
+		w.wantSetbacks("dr", "denied")
+		w.wantEqual(w.remote.Count(http.MethodPut, signatureTag(im)), 0)
+		w.wantEqual(w.remote.Tag("team/app", signatureTag(im)), theirs.Digest)
 	})
 }
 

@@ -43,7 +43,7 @@ func (t copyTarget) lookup(ctx context.Context, repository, reference string) (t
 		if ignoreNotFound(listErr) != nil {
 			return v, err
 		}
-		if slices.Contains(tags, reference) { // another attempt may have written it since the denial
+		if slices.Contains(tags, reference) { // another attempt may have written the tag since the denial
 			return t.side.lookup(ctx, repository, reference)
 		}
 	}

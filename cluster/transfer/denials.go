@@ -33,8 +33,9 @@ type signatureListing struct {
 }
 
 // headTag looks up a tag. It turns a 403 for a signature tag into remote.ErrNotFound if the repository's tag list lacks the
-// tag. Some Artifactory setups respond with 403 for every missing tag (https://github.com/sigstore/cosign/issues/2973). If a
-// listed tag is denied, or the list cannot be read, the result is an error, so that no image is copied without its signature.
+// tag. Some Artifactory setups respond with 403 for every missing tag (https://github.com/sigstore/cosign/issues/2973). A
+// listed tag is looked up again. If it is still denied, or the list cannot be read, the result is an error, so that no image
+// is copied without its signature.
 func (r Registry) headTag(ctx context.Context, repository, tag string) (v1.Descriptor, error) {
 	found, err := r.client.HeadManifest(ctx, repository, tag)
 	e, ok := errors.AsType[*remote.Error](err)
@@ -46,7 +47,7 @@ func (r Registry) headTag(ctx context.Context, repository, tag string) (v1.Descr
 		return found, listErr
 	case listErr != nil:
 		return found, err
-	case listed[tag]: // it may have been written since the denial
+	case listed[tag]: // the tag may have been written since the denial
 		return r.client.HeadManifest(ctx, repository, tag)
 	}
 	return found, remote.ErrNotFound
