@@ -409,7 +409,7 @@ func TestThePlantedViolationIsFound(t *testing.T) {
 		{"finding in test data", "meta/testdata/a.txt", "# Written once (R-" + "A5).\n", "which is not in the tree"},
 		{"issue", "api/oci/a.go", "package oci\n\n// As issue " + "3 asks.\n", "which is not in the tree"},
 		{"page", "api/oci/a.go", "package oci\n\n// As " + "consensus" + ".md 4.1 has it.\n", "which is not in the tree"},
-		{"page of another folder", "api/oci/a.go", "package oci\n\n// As research/" + "DESIGN.md has it.\n", "which is not in the tree"},
+		{"page of another folder", "api/oci/a.go", "package oci\n\n// As nowhere/" + "DESIGN.md has it.\n", "which is not in the tree"},
 		{"short checks", "Makefile", "check:\n\tgo test -short ./...\n", "only make quick may"},
 	}
 	for _, plant := range plants {
