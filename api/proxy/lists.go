@@ -130,7 +130,7 @@ func (f *fetcher) keepReferrersIfDeleted(
 func (f *fetcher) listReferrers(ctx context.Context, subject meta.Digest) ([]ocispec.Descriptor, error) {
 	ctx, client, release := f.listClient(ctx)
 	defer release()
-	all, err := client.Referrers(ctx, f.from.Upstream, godigest.Digest(subject.String()))
+	all, err := client.SharingTagLists().Referrers(ctx, f.from.Upstream, godigest.Digest(subject.String()))
 	if err != nil {
 		return nil, cmp.Or(context.Cause(ctx), err)
 	}

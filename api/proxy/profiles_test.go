@@ -104,6 +104,25 @@ func TestDenialOfListedTagIsUpstreamFailure(t *testing.T) {
 	})
 }
 
+func TestDeniedFallbackTagNeedsOneReadableTagList(t *testing.T) {
+	run(t, func(w *testCluster) {
+		n := w.nodes[0]
+		n.pull("v0", w.up.AddImage("app", "v0", []byte("cached")))
+		synctest.Wait()
+		w.up.Fail("", "/manifests/sha256-", 0, remotetest.Status(http.StatusForbidden))
+		before := w.up.Count(http.MethodGet, "/tags/list")
+		for i := range 3 {
+			w.equal("referrers", n.referrers(w.up.AddImage("app", "", fmt.Append(nil, i)).Descriptor), "0 current")
+		}
+		w.equal("tag lists", w.up.Count(http.MethodGet, "/tags/list")-before, 1)
+
+		time.Sleep(time.Minute)
+		w.up.Fail("", "/tags/list", 0, remotetest.Status(http.StatusForbidden))
+		subject := w.up.AddImage("app", "", []byte("new"))
+		n.want(http.StatusServiceUnavailable, http.MethodGet, "hub/app/referrers/"+subject.Digest.String())
+	}, withUpstream(remotetest.Options{NoReferrers: true}))
+}
+
 func TestTagPushedAfterItsDenialIsServed(t *testing.T) {
 	run(t, func(w *testCluster) {
 		w.nodes[0].pull("v1", w.up.AddImage("app", "v1", []byte("cached")))

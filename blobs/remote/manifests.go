@@ -36,6 +36,9 @@ type Manifest struct {
 	Body      []byte
 }
 
+// digest returns m.Digest or, if that is empty, the SHA-256 digest of the body.
+func (m Manifest) digest() digest.Digest { return cmp.Or(m.Digest, digest.FromBytes(m.Body)) }
+
 // manifestFields holds the fields of a manifest that this package uses.
 type manifestFields struct {
 	SchemaVersion           int
@@ -229,7 +232,11 @@ func (c *Client) getManifest(ctx context.Context, repository, ref string) (Manif
 // modifies the manifest.
 func (c *Client) PutManifest(ctx context.Context, repository, ref string, m Manifest) (err error) {
 	defer c.wrapError(&err, "put %s", imageName(repository, ref))
-	resp, err := c.putManifest(ctx, repository, ref, m)
+	put := c.putManifest
+	if isOwnFallbackTag(ref, m) {
+		put = c.putUnderOwnFallbackTag
+	}
+	resp, err := put(ctx, repository, ref, m)
 	if err != nil || resp.Header.Get("Oci-Subject") != "" {
 		return c.checkPrecondition(ctx, repository, ref, err)
 	}
@@ -281,7 +288,7 @@ func (c *Client) putManifest(ctx context.Context, repository, ref string, m Mani
 	if err != nil {
 		return nil, err
 	}
-	if d := resp.contentDigest(); d != "" && d != cmp.Or(m.Digest, digest.FromBytes(m.Body)) {
+	if d := resp.contentDigest(); d != "" && d != m.digest() {
 		return nil, newError(ErrCorrupt, "the registry has stored the manifest as %s, which is not its digest", d)
 	}
 	if tag != nil && resp.Header.Get("Oci-Tag") == "" {

@@ -7,11 +7,8 @@ import (
 	"errors"
 	"net/http"
 	"slices"
-	"strings"
-	"time"
 
 	"github.com/opencontainers/go-digest"
-	"github.com/opencontainers/image-spec/specs-go"
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 )
 
@@ -26,13 +23,6 @@ func tooManyValuesError() error {
 	return newError(ErrUnsupported, "the list has more than %d values", maxValues)
 }
 
-// FallbackTag returns the tag that lists the referrers of d in a registry without the referrers API (see "Referrers Tag
-// Schema" in the distribution specification). d must be valid.
-func FallbackTag(d digest.Digest) string {
-	hex := d.Encoded()
-	return d.Algorithm().String() + "-" + hex[:min(len(hex), 64)]
-}
-
 // Referrers returns the descriptors of the manifests whose subject is d, using the referrers API or else the fallback
 // tag. Descriptors with invalid digests are omitted.
 func (c *Client) Referrers(ctx context.Context, repository string, d digest.Digest) (found []v1.Descriptor, err error) {
@@ -40,7 +30,7 @@ func (c *Client) Referrers(ctx context.Context, repository string, d digest.Dige
 	if found, err = c.requestReferrers(ctx, repository, d); errors.Is(err, errNoReferrersAPI) {
 		found, err = c.readFallbackTag(ctx, repository, d)
 	}
-	if err != nil {
+	if err != nil && !errors.Is(err, errNotIndex) {
 		return nil, err
 	}
 	seen := map[digest.Digest]bool{}
@@ -111,95 +101,4 @@ func (c *Client) servesPageForAnyRoute(ctx context.Context, repository string, d
 	}
 	_, body, err := c.getPage(ctx, r, false)
 	return err == nil && isMarkup(body)
-}
-
-// fallbackTagList holds the fallback tags that a repository had at some time.
-type fallbackTagList struct {
-	repository string
-	tags       map[string]bool
-	expires    time.Time
-}
-
-// hasFallbackTag reports whether the repository lists the subject's fallback tag. It is for registries that deny requests
-// for missing tags, as Artifactory can, and returns an error if the client cannot read the subject either. A tag list that
-// is denied counts as empty.
-func (c *Client) hasFallbackTag(ctx context.Context, repository string, subject digest.Digest) (bool, error) {
-	list := c.fallbackTags.Load()
-	if list == nil || list.repository != repository || time.Now().After(list.expires) {
-		list = &fallbackTagList{repository: repository, tags: map[string]bool{}}
-		for tag, err := range c.Tags(ctx, repository) {
-			if errors.Is(err, ErrDenied) {
-				_, err = c.withoutHeaders().HeadManifest(ctx, repository, subject.String())
-				return false, err
-			} else if err != nil && !errors.Is(err, ErrNotFound) {
-				return false, err
-			}
-			if algorithm, hex, _ := strings.Cut(tag, "-"); len(hex) == 64 && digest.Algorithm(algorithm).Available() {
-				list.tags[tag] = true
-			}
-			if len(list.tags) > maxValues {
-				return false, tooManyValuesError()
-			}
-		}
-		list.expires = time.Now().Add(time.Minute)
-		c.fallbackTags.Store(list)
-	}
-	return list.tags[FallbackTag(subject)], nil
-}
-
-// readFallbackTag returns the referrers listed in the subject's fallback tag.
-func (c *Client) readFallbackTag(ctx context.Context, repository string, subject digest.Digest) ([]v1.Descriptor, error) {
-	m, err := c.getManifest(ctx, repository, FallbackTag(subject))
-	if e, ok := errors.AsType[*Error](err); ok && e.Status == http.StatusForbidden && errors.Is(err, ErrDenied) && !e.fromTokenServer {
-		if listed, listErr := c.hasFallbackTag(ctx, repository, subject); listErr != nil || !listed {
-			return nil, listErr
-		}
-		m, err = c.getManifest(ctx, repository, FallbackTag(subject)) // the tag may have been written since the denial
-	}
-	switch {
-	case errors.Is(err, ErrNotFound), m.Digest == subject: // GitLab interprets the tag as the digest
-		return nil, nil
-	case err != nil:
-		return nil, err
-	case countValues(m.Body) > maxValues:
-		return nil, tooManyValuesError()
-	}
-	var index v1.Index
-	if m.MediaType != v1.MediaTypeImageIndex || json.Unmarshal(m.Body, &index) != nil {
-		return nil, nil // as the specification requires
-	}
-	return index.Manifests, nil
-}
-
-// updateFallbackTag adds m to, or removes it from, its subject's fallback tag. It does nothing if the registry has the
-// referrers API.
-func (c *Client) updateFallbackTag(ctx context.Context, repository string, m Manifest, add bool) error {
-	fields := m.fields()
-	if fields.Subject == nil || checkDigest(fields.Subject.Digest) != nil || c.hasReferrers.Load() {
-		return nil
-	}
-	if _, err := c.requestReferrers(ctx, repository, fields.Subject.Digest); !errors.Is(err, errNoReferrersAPI) {
-		return err
-	}
-	c = c.withoutHeaders() // drop the precondition headers, which apply to the manifest and not to this tag
-	c.fallbackTagMu.Lock()
-	defer c.fallbackTagMu.Unlock()
-	listed, err := c.readFallbackTag(ctx, repository, fields.Subject.Digest)
-	d := cmp.Or(m.Digest, digest.FromBytes(m.Body))
-	matchesDigest := func(r v1.Descriptor) bool { return r.Digest == d }
-	if err != nil || slices.ContainsFunc(listed, matchesDigest) == add {
-		return err
-	}
-	listed = slices.DeleteFunc(listed, matchesDigest)
-	if add {
-		listed = append(listed, v1.Descriptor{
-			MediaType: m.MediaType, Digest: d, Size: int64(len(m.Body)),
-			ArtifactType: cmp.Or(fields.ArtifactType, fields.Config.MediaType), Annotations: m.annotations(),
-		})
-	}
-	body, err := json.Marshal(v1.Index{Versioned: specs.Versioned{SchemaVersion: 2}, MediaType: v1.MediaTypeImageIndex, Manifests: listed})
-	if err == nil {
-		_, err = c.putManifest(ctx, repository, FallbackTag(fields.Subject.Digest), Manifest{MediaType: v1.MediaTypeImageIndex, Body: body})
-	}
-	return err
 }

@@ -135,6 +135,8 @@ type Client struct {
 	onPage func()
 	// readAll is the function set by WithReadAll, or nil.
 	readAll func(io.Reader) ([]byte, error)
+	// sharesTagLists is set by SharingTagLists.
+	sharesTagLists bool
 }
 
 // registry is the state that a client shares with the clients derived from it by Limited and With.
@@ -153,8 +155,8 @@ type registry struct {
 	hasReferrers, skipBlobHead atomic.Bool
 	// referrersDenied is set once the referrers route has rejected a new token without a challenge.
 	referrersDenied atomic.Bool
-	// fallbackTags caches the fallback tags of one repository (see hasFallbackTag).
-	fallbackTags atomic.Pointer[fallbackTagList]
+	// tagLists holds the lists of the clients from SharingTagLists.
+	tagLists tagLists
 	// tagOf maps a repository and a digest to the tag that recently resolved to the digest.
 	tagOf recent[[2]string, string]
 	// exempt records for each repository whether its manifests come without pull limit headers.

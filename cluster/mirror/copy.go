@@ -47,6 +47,10 @@ func newPair(local localSide, base *remote.Client) *pair {
 	rule := local.row.GetRule()
 	limits := remote.Limits{RequestsPerSecond: rule.GetRequestsPerSecond(), BytesPerSecond: rule.GetBytesPerSecond()}
 	limited := transfer.ForJob(base, "mirror").Limited(limits)
+	isTarget := !rule.GetPull() && local.snapshot == nil
+	if !isTarget {
+		limited = limited.SharingTagLists()
+	}
 	p := &pair{
 		rule:  rule,
 		base:  base,
@@ -54,7 +58,7 @@ func newPair(local localSide, base *remote.Client) *pair {
 		remote: remoteSide{
 			Registry:       transfer.Remote(limited),
 			client:         limited,
-			isTarget:       !rule.GetPull() && local.snapshot == nil,
+			isTarget:       isTarget,
 			ignoresAliases: pullsPattern(rule),
 			exceptTags:     rule.GetExceptTags(),
 		},

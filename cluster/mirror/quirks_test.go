@@ -59,6 +59,59 @@ func TestMirrorKeepsSignatureThatItCannotRead(t *testing.T) {
 	})
 }
 
+func TestMirrorKeepsUnreadableAttachmentThatIsNewerThanItsLastTagList(t *testing.T) {
+	for _, suffix := range []string{".sig", ".sbom"} {
+		withMirrorRig(t, plainRegistry, func(w *mirrorRig) {
+			w.remote.Fail(http.MethodHead, suffix, 0, remotetest.Status(http.StatusForbidden))
+			w.remote.Fail(http.MethodGet, suffix, 0, remotetest.Status(http.StatusForbidden))
+			w.push("team/app:"+remote.FallbackTag(w.push("team/app:v1", "1").Digest)+suffix, "first")
+			w.create("dr", pushRule("**", "far:"))
+			time.Sleep(5 * time.Second)
+			if w.remote.Count(http.MethodGet, "/tags/list") == 0 {
+				t.Fatal("the rule has not listed the tags")
+			}
+
+			tag := remote.FallbackTag(w.push("team/app:v2", "2").Digest) + suffix
+			theirs := w.remote.AddImage("team/app", tag, []byte("theirs"))
+			w.push("team/app:"+tag, "ours")
+			waitForMirrors()
+			w.wantSetbacks("dr", "denied")
+			w.wantEqual(w.remote.Tag("team/app", tag), theirs.Digest)
+		})
+	}
+}
+
+func TestMirrorRunFindsUnreadableSignatureThatIsNewerThanTheLastRun(t *testing.T) {
+	for _, suffix := range []string{".sig", ""} {
+		withMirrorRig(t, remotetest.Options{NoReferrers: true}, func(w *mirrorRig) {
+			w.remote.AddImage("team/app", "v1", []byte("1"))
+			w.remote.Fail("", "/manifests/sha256-", 0, remotetest.Status(http.StatusForbidden))
+			w.create("in", pullRule("far:", "**"))
+			w.run("in")
+
+			im := w.remote.AddImage("team/app", "v2", []byte("2"))
+			w.remote.AddImage("team/app", remote.FallbackTag(im.Digest)+suffix, []byte("signature"))
+			w.runWithFailures("in")
+			w.wantEqual(w.tag("team/app", "v2"), "")
+		})
+	}
+}
+
+func TestMirrorSharesATagListBetweenTheImagesOfARun(t *testing.T) {
+	withMirrorRig(t, remotetest.Options{NoReferrers: true}, func(w *mirrorRig) {
+		const images = 40
+		for i := range images {
+			w.remote.AddImage("team/app", fmt.Sprint("v", i), fmt.Append(nil, i))
+		}
+		w.remote.Fail("", "/manifests/sha256-", 0, remotetest.Status(http.StatusForbidden))
+		w.create("in", pullRule("far:", "**"))
+		w.run("in")
+		if lists := w.remote.Count(http.MethodGet, "/tags/list"); lists >= images {
+			t.Errorf("%d images needed %d tag lists", images, lists)
+		}
+	})
+}
+
 func TestMirrorPullsSignatureServedOnlyByTag(t *testing.T) {
 	withMirrorRig(t, plainRegistry, func(w *mirrorRig) {
 		im := w.remote.AddImage("team/app", "v1", []byte("1"))

@@ -112,7 +112,10 @@ func (t remoteSide) tags(ctx context.Context, repository string) iter.Seq2[strin
 	if len(t.exceptTags) > 0 {
 		client = client.With(http.Header{meta.HeaderExceptTags: {strings.Join(t.exceptTags, " ")}})
 	}
-	return client.References(ctx, repository)
+	return func(yield func(string, error) bool) {
+		defer client.ForgetTagList(repository) // the copies that follow must not use an older list than this one
+		client.References(ctx, repository)(yield)
+	}
 }
 
 // lookup uses a HEAD request, which Docker Hub does not count as a pull. Harbor responds with 412 for an image that

@@ -38,12 +38,12 @@ func (p *pair) deniedMeansAbsent(err error) bool {
 // is absent.
 func (t copyTarget) lookup(ctx context.Context, repository, reference string) (tagValue, error) {
 	v, err := t.side.lookup(ctx, repository, reference)
-	if t.p.deniedMeansAbsent(err) && meta.IsSignatureList(reference) { // an unreadable list must not be overwritten
-		tags, listErr := t.p.tags(ctx, t.side, repository)
+	if t.p.deniedMeansAbsent(err) && meta.SubjectOfTag(reference) != "" { // an unreadable attachment must not be overwritten
+		listed, listErr := t.p.remote.client.HasTag(ctx, repository, reference)
 		if ignoreNotFound(listErr) != nil {
 			return v, err
 		}
-		if slices.Contains(tags, reference) { // another attempt may have written the tag since the denial
+		if listed {
 			return t.side.lookup(ctx, repository, reference)
 		}
 	}

@@ -140,6 +140,25 @@ func TestMirrorCopiesDetachedSignaturesAndLookalikeTags(t *testing.T) {
 	})
 }
 
+func TestLookalikeTagDoesNotReplaceTheReferrersAtTheTarget(t *testing.T) {
+	withMirrorRig(t, remotetest.Options{NoReferrers: true}, func(w *mirrorRig) {
+		w.create("dr", pushRule("**", "far:"))
+		im := w.push("team/app:v1", "1")
+		tag := remote.FallbackTag(im.Digest)
+		theirs := w.remote.AddImage("team/app", "", []byte("theirs"))
+		index := w.remote.AddIndex("team/app", tag, theirs.Descriptor)
+		w.publish(im, "team/app", tag)
+		waitForMirrors()
+		w.wantSetbacks("dr", "needs this tag")
+		w.wantEqual(w.remote.Tag("team/app", "v1"), im.Digest)
+		w.wantEqual(w.remote.Tag("team/app", tag), index.Digest)
+
+		w.create("excluding", pushRule("**", "far:", exceptTags(tag)))
+		w.run("excluding")
+		w.wantEqual(w.remote.Tag("team/app", tag), index.Digest)
+	})
+}
+
 // The copy of an image is delayed before or during the write of its signature tag, while a second signature arrives.
 func TestSlowCopyDoesNotUndoANewerSignature(t *testing.T) {
 	for _, method := range []string{http.MethodHead, http.MethodPut} {

@@ -52,11 +52,11 @@ func TestADeniedSignatureTagIsAbsentOnlyIfItIsNotListed(t *testing.T) {
 		p.expectFailure(remote.ErrDenied, signature)
 		undo()
 
-		p.config.Source = clientFor(p.T, p.from)
 		undo = p.from.Fail("GET", "/tags/list", 0, remotetest.Status(http.StatusForbidden))
 		p.expectFailure(remote.ErrDenied, ".att")
 		undo()
 
+		p.config.Source = transfer.Remote(newClient(p.T, p.from).SharingTagLists())
 		before := p.from.Count("GET", "/tags/list")
 		if p.mustCopy(); p.to.Tag("app", signature) == "" || p.from.Count("GET", "/tags/list") != before+1 {
 			p.Errorf("got %q, with %q", p.to.Tags("app"), p.from.Requests())
@@ -79,6 +79,24 @@ func TestASignatureTagWrittenAfterItsDenialIsCopied(t *testing.T) {
 		p.mustCopy()
 		if p.to.Tag("app", signature) == "" {
 			p.Errorf("got the tags %q, want %s among them", p.to.Tags("app"), signature)
+		}
+	})
+}
+
+func TestANewUnreadableSignatureAtTheTargetIsNotOverwritten(t *testing.T) {
+	withDefaultRegistries(t, func(p *pair) {
+		signature := cosignTag(p.from.AddImage("app", "v1", layer("a")).Descriptor, ".sig")
+		p.from.AddImage("app", signature, []byte("ours"))
+		p.to.AddImage("app", "other", layer("b"))
+		p.to.Fail(http.MethodHead, signature, 0, remotetest.Status(http.StatusForbidden))
+		p.to.Fail(http.MethodGet, signature, 0, remotetest.Status(http.StatusForbidden))
+		if _, err := p.config.Target.Resolve(p.Context(), "app", signature); !transfer.Absent(err) {
+			p.Fatalf("before the signature exists: %v", err)
+		}
+		theirs := p.to.AddImage("app", signature, []byte("theirs"))
+		p.expectFailure(remote.ErrDenied, signature)
+		if got := p.to.Tag("app", signature); got != theirs.Digest {
+			p.Errorf("the signature at the target is %s, want %s", got, theirs.Digest)
 		}
 	})
 }

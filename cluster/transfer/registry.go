@@ -6,20 +6,18 @@ import (
 	"net/http"
 
 	godigest "github.com/opencontainers/go-digest"
+	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 
 	"github.com/pontoon-registry/pontoon/blobs/remote"
 	"github.com/pontoon-registry/pontoon/meta"
 )
 
 // Registry is a Source and Target that uses the OCI distribution API. It returns the errors of package remote.
-type Registry struct {
-	client   *remote.Client
-	listings *signatureListings
-}
+type Registry struct{ client *remote.Client }
 
 // Remote returns a Registry that uses c. As a Target it makes tag writes conditional, but few registries enforce the
 // condition.
-func Remote(c *remote.Client) Registry { return Registry{c, &signatureListings{}} }
+func Remote(c *remote.Client) Registry { return Registry{c} }
 
 func ociDigest(d meta.Digest) godigest.Digest { return godigest.Digest(d.String()) }
 
@@ -30,6 +28,24 @@ func (r Registry) Resolve(ctx context.Context, repository, tag string) (meta.Dig
 		return "", err
 	}
 	return meta.ParseDigest(found.Digest.String())
+}
+
+// headTag looks up a tag. A denied signature tag counts as missing only if the tag list lacks the tag, so that no image is
+// copied without its signature and no signature is overwritten.
+func (r Registry) headTag(ctx context.Context, repository, tag string) (v1.Descriptor, error) {
+	found, err := r.client.HeadManifest(ctx, repository, tag)
+	if !remote.MayBeMissingTag(err) || meta.SubjectOfTag(tag) == "" {
+		return found, err
+	}
+	switch listed, listErr := r.client.HasTag(ctx, repository, tag); {
+	case Passing(listErr):
+		return found, listErr
+	case listErr != nil:
+		return found, err
+	case listed:
+		return r.client.HeadManifest(ctx, repository, tag)
+	}
+	return found, remote.ErrNotFound
 }
 
 // Manifest implements Reader.

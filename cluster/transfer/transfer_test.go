@@ -44,11 +44,15 @@ func withDefaultRegistries(t *testing.T, test func(p *pair)) {
 }
 
 func clientFor(t *testing.T, r *remotetest.Registry) transfer.Registry {
+	return transfer.Remote(newClient(t, r))
+}
+
+func newClient(t *testing.T, r *remotetest.Registry) *remote.Client {
 	c, err := remote.New(remote.Config{URL: remotetest.URL, Transport: r.Transport()})
 	if err != nil {
 		t.Fatal(err)
 	}
-	return transfer.Remote(c)
+	return c
 }
 
 var appV1 = transfer.Image{From: "app", To: "app", Tag: "v1"}

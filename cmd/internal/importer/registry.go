@@ -155,6 +155,7 @@ func (imp Importer) openSource(ctx context.Context, address, caFile string) (*re
 	if err != nil {
 		return nil, err
 	}
+	r.Registry = transfer.Remote(r.client.SharingTagLists())
 	return r, r.checkReachable(r.client.Ping(ctx), "--source-ca", "add http:// before the host name")
 }
 
